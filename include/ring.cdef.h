@@ -805,6 +805,8 @@ ring_status_t ring_cached(ring_node_t *n,
                           const ring_bytes_t *keys,
                           size_t n_keys,
                           ring_event_t *out);
+int32_t ring_node_attach_loop(ring_node_t *n);
+ring_status_t ring_node_receive(ring_node_t *n);
 ring_status_t ring_mirror_new(ring_node_t *n, ring_mirror_t **out, ring_error_t *err);
 ring_id_t ring_mirror_id(const ring_mirror_t *m);
 int64_t ring_mirror_get(const ring_mirror_t *m,

@@ -87,6 +87,7 @@ fn header() -> String {
         "export/node",
         "export/run",
         "export/read_cache",
+        "export/receiving",
         "export/mirror",
         "export/backup",
         "header/transport",

@@ -10,6 +10,8 @@
 //! |---|---|
 //! | `submit`, `submit_transaction`, `submit_write`, `abandon` | calls with callbacks |
 //! | `listen`, `spawn` | callbacks and tasks on the node's threads |
+//! | `start_errand`, `handle_as_errands` | futures and handlers that need no executor |
+//! | `borrowing`, `attach_loop`, `receive` | reading replies on the caller's thread or event loop |
 //! | `new_holder`, `is_lease_held`, `lease_left`, `valid_lease` | leases |
 //! | `prepare_work`, `new_subscription`,  `time_until` | workers and claims |
 //! | `shut_down`, `fail_stop`, `halt_on_defect`, `halt`, `defect` | stopping without an executor |
@@ -42,4 +44,6 @@ pub use crate::error::proc_warnings::{explain_disabled, explain_ignored_offset};
 pub use crate::node::hosting::locate::Located;
 #[doc(hidden)]
 pub use crate::node::opening::Opening;
+#[doc(hidden)]
+pub use crate::node::receiving::Loan;
 pub use crate::topic::{Appends, Written, work};

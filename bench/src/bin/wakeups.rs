@@ -3,7 +3,6 @@
 use std::ops::Range;
 use std::time::Instant;
 
-use bytes::Bytes;
 use libring::{Data, HandlerError, Incoming, Node, Options, Request, Secret};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;

@@ -68,6 +68,7 @@ const { REBUILD, findBinaries } = require('./binaries.js');
  * @property {(queue: Handle, run: bigint, json: string, isResult: boolean) => Outcome} report
  * @property {(queue: Handle, run: bigint) => boolean} isHeld
  * @property {(queue: Handle, isReadiness: boolean) => [number, string] | undefined} health
+ * @property {(queue: Handle) => void} attachLoop
  * @property {(queue: Handle) => boolean} isHost
  * @property {(queue: Handle) => boolean} isClusterReplaced
  * @property {(queue: Handle) => number} format

@@ -20,6 +20,9 @@ const { Transaction } = require('./transaction.js');
 const { Connections } = require('./transport.js');
 const { budgetOf } = require('./writes.js');
 
+/** Bun and Deno only imitate the event loop of Node.js. */
+const HAS_LIBUV = !(process.versions.bun || process.versions.deno);
+
 const { RING_OK, RING_INVALID, RING_CLOSED, RING_EV_CLOSED } = addon.constants;
 const { RING_OUTCOME_UNKNOWN } = addon.constants;
 const {
@@ -189,6 +192,7 @@ function open(given, ...surplus) {
       }
       const error = calls.openFailure && openError(calls.openFailure, signal);
       if (!error) {
+        if (HAS_LIBUV) addon.attachLoop(queue);
         addon.hold(-1);
         resolve(node);
         node.tellEarly();

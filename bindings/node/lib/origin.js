@@ -12,7 +12,7 @@ const simulated = require('./simulated.js');
 /** @typedef {{ stack?: string }} Origin */
 
 /** At most `CAPTURES_MAX` calls capture their stack in every `PERIOD` milliseconds. */
-const [CAPTURES_MAX, PERIOD] = [200, 100];
+const [CAPTURES_MAX, PERIOD] = [100, 1000];
 
 /**
  * An option that marks a call from a background loop. Such a call captures no stack, because the

@@ -82,6 +82,7 @@ NAPI_MODULE_INIT() {
       {"mirrorSize", mirror_size}, {"mirrorRevision", mirror_revision},
       {"mirrorStaleness", mirror_staleness}, {"mirrorScan", mirror_scan},
       {"mirrorNext", mirror_next}, {"mirrorEndScan", mirror_end_scan},
+      {"attachLoop", loop_attach},
       {"isHost", node_is_host},    {"cached", op_cached},      {"cachedMany", op_cached_many},
       {"format", node_format},     {"isHeld", run_is_held},
       {"isClusterReplaced", node_is_cluster_replaced},

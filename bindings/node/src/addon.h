@@ -64,6 +64,8 @@ struct node {
   ring_node_t *handle; /* NULL: freed */
   ring_transport_t *transport;
   bool has_opened; /* whether RING_EV_OPENED was drained */
+  struct poll_handle *poll; /* NULL unless the event loop reads for the node */
+  int poll_fd;
   node_t *next;
 };
 
@@ -185,6 +187,10 @@ void simulation_end(host_t *host);
 /* transport.c */
 bool transport_begin(napi_env env, node_t *node, napi_value enabled, ring_error_t *error);
 void transport_end(node_t *node);
+
+/* loop.c */
+napi_value loop_attach(napi_env env, napi_callback_info info);
+void loop_detach(node_t *node);
 
 /* queue.c */
 ring_status_t queue_begin(queue_t *queue, ring_error_t *error);

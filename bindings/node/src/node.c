@@ -12,6 +12,7 @@ void node_forget(node_t *node) {
 
 /* Stops a node and joins its threads. A node that was not closed first stops abruptly. */
 void node_end(node_t *node) {
+  loop_detach(node);
   ring_node_free(node->handle);
   node->handle = NULL;
   transport_end(node);

@@ -9,6 +9,7 @@
 //! | `node` | nodes and their operations |
 //! | `options` | none: it reads a node's options for the others |
 //! | `read_cache` | reads that need no operation |
+//! | `receiving` | an event loop that reads its own replies |
 //! | `run` | the progress and the result of a running job |
 //! | `mirror` | the handle of a mirror, and its reads |
 //! | `backup` | backup, restore and recovery |
@@ -24,6 +25,7 @@ pub(crate) mod mirror;
 pub(crate) mod node;
 mod options;
 mod read_cache;
+mod receiving;
 mod run;
 pub(crate) mod sans_io;
 mod simulation;

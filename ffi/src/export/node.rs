@@ -21,7 +21,6 @@ use crate::node::Handle;
 use crate::node::logger::Log;
 use crate::node::opening::Opener;
 use crate::op::Op;
-use crate::queue::target::Target;
 use crate::sys::{guard, raw};
 
 /// A member of a cluster, or a client of one; owns threads, sockets and files.
@@ -294,7 +293,7 @@ pub unsafe extern "C" fn ring_submit_explained(
         // SAFETY: the caller's struct is readable for its `size`, and so are its views.
         let op = unsafe { Op::read(op) };
         let op = op.map_err(|fault| Fault { detail: status::RING_CAUSE_MALFORMED_OP, ..fault })?;
-        let begun = handle.submit(op, Target::Queue(queue))?;
+        let begun = handle.submit_to(op, &queue)?;
         // SAFETY: the caller passes a writable pointer or NULL.
         unsafe { raw::offer(id, begun) };
         Ok(())

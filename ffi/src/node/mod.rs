@@ -181,6 +181,22 @@ impl Handle {
         begun.map_err(|fault| fault.of(&operation))
     }
 
+    /// Begins an operation that reports to `queue`. If the host waits for that queue in
+    /// ring_cq_wait(), that wait reads the reply.
+    pub(crate) fn submit_to(
+        self: &Arc<Self>,
+        op: Op<'_>,
+        queue: &Arc<Queue>,
+    ) -> Result<u64, Fault> {
+        let submit = || self.submit(op, Target::Queue(Arc::clone(queue)));
+        if !queue.expects_wait() {
+            return submit();
+        }
+        let (begun, loan) = self.node.borrowing(submit);
+        loan.filter(|_| begun.is_ok()).into_iter().for_each(|loan| queue.keep(loan));
+        begun
+    }
+
     /// Admits an operation, unless the node is closing or has a defect.
     pub(crate) fn admit(
         &self,
@@ -245,11 +261,12 @@ impl Handle {
     pub(crate) fn call(self: &Arc<Self>, op: Op<'_>) -> Result<(Event, Option<Fault>), Fault> {
         let (one, operation) = (Arc::new(OneEvent::default()), op.operation);
         let has_cause = matches!(op.command, Command::Mirror(_));
-        self.submit(op, Target::Call(Arc::clone(&one)))?;
+        let (begun, loan) = self.node.borrowing(|| self.submit(op, Target::Call(Arc::clone(&one))));
+        begun?;
         if self.is_simulated && !one.has_come() {
             return Err(would_block("ring_call()", "ring_submit()"));
         }
-        let event = one.wait();
+        let event = one.wait(loan);
         let fault = match (event.status, &*event.data) {
             (status::RING_OK, _) => None,
             // A failed get or compare-and-set has no message in its event, so supply the message
@@ -442,6 +459,17 @@ impl Handle {
         let task = Self::task(Arc::downgrade(self), task);
         self.node.spawn(async {
             let _: Option<()> = task.await;
+        });
+    }
+
+    /// See [`Node::start_errand`]. A panic halts the node.
+    pub(crate) fn start_errand(
+        self: &Arc<Self>,
+        errand: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let errand = Self::task(Arc::downgrade(self), errand);
+        self.node.start_errand(async {
+            let _: Option<()> = errand.await;
         });
     }
 

@@ -9,6 +9,7 @@
 //!    means an empty queue; at worst there is a spurious wakeup.
 //! 2. After `free`, no call of the host program's `wake` callback is running, and none follows.
 //! 3. A notice is pending only while `signalled` is clear, or until `announce` runs.
+//! 4. A loan of a node's sockets is kept only while no thread waits, so the next wait reads them.
 //!
 //! No lock is held while the host's `wake` runs.
 //!
@@ -27,10 +28,13 @@ pub(crate) mod target;
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::RawFd;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, TryLockError, Weak};
+use std::task::Waker;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use libring::raw::Loan;
 use libring::simulation::embedding::{self, Watched};
 
 use self::line::Line;
@@ -94,6 +98,8 @@ pub(crate) struct Queue {
     incoming: Mutex<Incoming>,
     /// Notifies waiting threads.
     changed: Condvar,
+    /// Whether the host has waited since the last loan, and so will probably wait again.
+    expects_wait: AtomicBool,
     /// The buffer of the draining thread. If this mutex is already locked, another thread is
     /// draining, and the second drain is refused.
     ready: Mutex<VecDeque<Event>>,
@@ -112,10 +118,19 @@ struct Incoming {
     /// `wakeup` was called.
     woken: bool,
     waiting: usize,
+    loan: Option<Loan>,
+    /// Interrupts the waiting thread that has taken the loan.
+    reader: Option<Waker>,
     notices: Notices,
     /// The number of running calls of `wake`.
     waking: usize,
     freed: bool,
+}
+
+impl Incoming {
+    fn interrupt_reader(&self) {
+        self.reader.iter().for_each(Waker::wake_by_ref);
+    }
 }
 
 /// The result of adding events.
@@ -154,6 +169,7 @@ impl Queue {
             wake,
             incoming: Mutex::default(),
             changed: Condvar::new(),
+            expects_wait: AtomicBool::new(false),
             ready: Mutex::default(),
             users: Mutex::default(),
             line: Line::default(),
@@ -218,6 +234,7 @@ impl Queue {
         embedding::interrupt();
         if waiting {
             self.changed.notify_all();
+            self.lock().interrupt_reader();
             self.send_notices(status::RING_OK);
         }
         if let Some(wake) = &self.wake {
@@ -230,9 +247,23 @@ impl Queue {
         }
     }
 
+    pub(crate) fn expects_wait(&self) -> bool {
+        self.expects_wait.load(Ordering::Relaxed)
+    }
+
+    /// Keeps a loan for the next wait.
+    pub(crate) fn keep(&self, loan: Loan) {
+        self.expects_wait.store(false, Ordering::Relaxed);
+        let mut incoming = self.lock();
+        let unused = if incoming.waiting == 0 { incoming.loan.replace(loan) } else { Some(loan) };
+        drop(incoming);
+        drop(unused); // with no lock held
+    }
+
     /// Blocks until the queue has events.
     pub(crate) fn wait(&self, timeout: Option<Duration>) -> Result<(), Fault> {
         let until = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        self.expects_wait.store(timeout != Some(Duration::ZERO), Ordering::Relaxed);
         let mut incoming = self.lock();
         incoming.waiting += 1;
         let result = loop {
@@ -247,6 +278,17 @@ impl Queue {
             }
             if embedding::is_active() && timeout != Some(Duration::ZERO) {
                 break Err(would_block("ring_cq_wait()", "ring_sim_run()"));
+            }
+            if let Some(loan) = incoming.loan.take() {
+                drop(incoming);
+                loan.receive_until(until, |reader| {
+                    let mut incoming = self.lock();
+                    incoming.reader = Some(reader.clone());
+                    incoming.freed || incoming.woken || incoming.signalled
+                });
+                incoming = self.lock();
+                incoming.reader = None;
+                continue;
             }
             match wait_until(&self.changed, incoming, until) {
                 Ok(woken) => incoming = woken,
@@ -275,7 +317,10 @@ impl Queue {
     /// Ends the current or the next `wait` and the pending notices, and makes the descriptor
     /// readable until the next drain.
     pub(crate) fn wakeup(&self) {
-        self.lock().woken = true;
+        let mut incoming = self.lock();
+        incoming.woken = true;
+        incoming.interrupt_reader();
+        drop(incoming);
         self.fd.iter().for_each(WakeFd::set);
         self.changed.notify_one();
         self.send_notices(status::RING_AGAIN);
@@ -348,6 +393,7 @@ impl Queue {
         self.line.close();
         let mut incoming = self.lock();
         incoming.freed = true;
+        incoming.interrupt_reader();
         let dropped = std::mem::take(&mut incoming.events);
         self.changed.notify_all();
         while incoming.waking > 0 {

@@ -1,7 +1,10 @@
 //! The destination of an operation's completion event (DONE).
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Condvar, Mutex, OnceLock};
+use std::task::Waker;
+
+use libring::raw::Loan;
 
 use super::{Event, Queue};
 use crate::sys::sync::{lock, wait};
@@ -20,6 +23,8 @@ pub(crate) struct OneEvent {
     came: Condvar,
     /// Set under the lock of `event`. A notification is a system call, which a hit must not make.
     is_awaited: AtomicBool,
+    /// Interrupts the thread while it reads the sockets. Set under the lock of `event`.
+    reader: OnceLock<Waker>,
 }
 
 impl OneEvent {
@@ -28,13 +33,22 @@ impl OneEvent {
         if self.is_awaited.load(Ordering::Relaxed) {
             self.came.notify_one();
         }
+        self.reader.get().into_iter().for_each(Waker::wake_by_ref);
     }
 
     pub(crate) fn has_come(&self) -> bool {
         lock(&self.event).is_some()
     }
 
-    pub(crate) fn wait(&self) -> Event {
+    /// Waits for the event. During a loan, this thread reads the reply itself.
+    pub(crate) fn wait(&self, loan: Option<Loan>) -> Event {
+        if let Some(loan) = loan {
+            loan.receive_until(None, |reader| {
+                let event = lock(&self.event);
+                self.reader.get_or_init(|| reader.clone());
+                event.is_some()
+            });
+        }
         let mut event = lock(&self.event);
         loop {
             if let Some(event) = event.take() {

@@ -62,11 +62,13 @@ pub(super) fn call(
         return Err(op.invalid("out must not be NULL, or nothing could release what it returns"));
     }
     let slot = Arc::new(OneEvent::default());
-    let running = Running::start(handle, op, 0, Target::Call(Arc::clone(&slot)))?;
+    let start = || Running::start(handle, op, 0, Target::Call(Arc::clone(&slot)));
+    let (running, loan) = handle.node.borrowing(start);
+    let running = running?;
     if handle.is_simulated && !slot.has_come() {
         return Err(would_block("libring_call()", "libring_loop_start()"));
     }
-    let done = slot.wait();
+    let done = slot.wait(loan);
     running.complete(&done)?;
     Ok(needs_result.then(|| running.decode(&done, None)))
 }

@@ -150,7 +150,7 @@ impl Link {
     /// Queues a message and wakes the writer: [`Link::put`] followed by [`Link::flush`].
     pub(crate) fn send(&self, message: Message) -> Result<(), Overflow> {
         if self.put(message)? {
-            self.flush(false);
+            self.flush(None);
         }
         Ok(())
     }
@@ -232,14 +232,14 @@ impl Link {
         most.checked_sub(self.reserve()).unwrap_or(most)
     }
 
-    /// Starts sending the queued messages. The messages are sent on this thread if `here` is true,
-    /// the messages are small, and no other write is in progress.
-    pub(crate) fn flush(&self, here: bool) {
+    /// Starts sending the queued messages. The messages are sent on this thread if they have at
+    /// most `here_bytes`, and no other write is in progress.
+    pub(crate) fn flush(&self, here_bytes: Option<usize>) {
         let mut queue = self.queue.lock();
         queue.has_unannounced = false;
-        let is_little = queue.phase == Phase::Open && queue.bytes <= HERE_BYTES;
+        let is_here = queue.phase == Phase::Open && Some(queue.bytes) <= here_bytes;
         drop(queue);
-        if !(here && is_little && self.flush_here()) {
+        if !(is_here && self.flush_here()) {
             self.more.notify_one();
         }
     }
@@ -424,9 +424,6 @@ const MEMBER_QUEUE_BYTES: usize = 80 << 20;
 /// messages have the higher limit, which is above what large writes may queue.
 const TUNNEL_BYTES: usize = 48 << 20;
 const SMALL_TUNNEL_BYTES: usize = MEMBER_QUEUE_BYTES + (8 << 20);
-/// The thread that runs core sends up to this number of bytes directly, without the writer. Sending
-/// that many bytes costs about as much as waking the writer.
-const HERE_BYTES: usize = 16 << 10;
 /// The number of spare vectors. The reader fills one vector while core processes the other.
 const SPARES_MAX: usize = 2;
 /// The maximum capacity of a spare vector. Larger ones are freed, to bound the memory of an idle

@@ -3,6 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `socket`, `reach` | TCP, Unix and custom sockets; dialling a name with several addresses |
+//! | `poller` | which thread reads the connections |
 //! | `unix` | the files and connections of Unix domain sockets |
 //! | `listen`, `port` | the addresses on which a member listens; release of its ports |
 //! | `stream` | a plain or TLS byte stream, and the identity of its peer |
@@ -18,6 +19,7 @@ pub(crate) mod counters;
 pub(crate) mod link;
 pub(crate) mod listen;
 pub(crate) mod outlet;
+pub(crate) mod poller;
 mod port;
 mod reach;
 mod size;

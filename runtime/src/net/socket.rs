@@ -3,14 +3,16 @@
 use std::any::Any;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::os::fd::{AsRawFd, RawFd};
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::sync::Arc;
+use std::task::{Context, Poll};
 
-use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpListener, UdpSocket};
 
+use super::poller::{Polled, Poller};
 use super::port::stop_listening;
 use super::{reach, unix};
 use crate::options::Options;
@@ -26,7 +28,7 @@ use crate::sys::world::{
 
 /// One end of a connection.
 pub(crate) enum Socket {
-    Tcp(TcpStream),
+    Tcp(Polled<TcpStream>),
     Unix(unix::Connection),
     Custom(Box<dyn Connection>),
 }
@@ -52,6 +54,7 @@ impl Socket {
         address: &str,
         earlier: usize,
         options: &Options,
+        poller: Option<&Arc<Poller>>,
     ) -> io::Result<Self> {
         if let Some(transport) = &options.transport {
             return guarded(|| transport.connect(address)).await.map(Self::Custom);
@@ -61,17 +64,21 @@ impl Socket {
             return Ok(Self::Custom(Box::new(stream)));
         }
         match unix_path(address) {
-            Some(path) => unix::Connection::open(path).await.map(Self::Unix),
-            None => reach::connect(address, earlier).await.map(Self::Tcp),
+            Some(path) => unix::Connection::open(path, real(poller)).await.map(Self::Unix),
+            None => Self::tcp(reach::connect(address, earlier).await?, real(poller)),
         }
+    }
+
+    fn tcp(socket: tokio::net::TcpStream, poller: &Arc<Poller>) -> io::Result<Self> {
+        Polled::new(socket.into_std()?, poller).map(Self::Tcp)
     }
 
     /// Disables Nagle's algorithm. On Linux it also limits the unsent data that the kernel buffers,
     /// because urgent messages cannot overtake that data.
     pub(crate) fn set_low_latency(&self) -> io::Result<()> {
         let Self::Tcp(socket) = self else { return Ok(()) };
-        socket.set_nodelay(true)?;
-        platform::limit_unsent(socket, UNSENT_BYTES)
+        socket.socket().set_nodelay(true)?;
+        platform::limit_unsent(socket.socket(), UNSENT_BYTES)
     }
 
     /// The socket's file descriptor number, if it has a descriptor.
@@ -86,7 +93,7 @@ impl Socket {
 
     fn raw_descriptor(&self) -> Option<RawFd> {
         match self {
-            Self::Tcp(socket) => Some(socket.as_raw_fd()),
+            Self::Tcp(socket) => Some(socket.socket().as_raw_fd()),
             Self::Unix(socket) => Some(socket.as_raw_fd()),
             Self::Custom(_) => None,
         }
@@ -95,13 +102,14 @@ impl Socket {
     /// Whether the peer is on another machine, as far as the addresses show.
     pub(crate) fn is_remote(&self) -> bool {
         let (Self::Tcp(socket), Some(peer)) = (self, self.peer_ip()) else { return false };
-        !peer.to_canonical().is_loopback() && socket.local_addr().is_ok_and(|own| own.ip() != peer)
+        !peer.to_canonical().is_loopback()
+            && socket.socket().local_addr().is_ok_and(|own| own.ip() != peer)
     }
 
     /// The peer's IP address. `None` except for TCP.
     pub(crate) fn peer_ip(&self) -> Option<IpAddr> {
         match self {
-            Self::Tcp(socket) => socket.peer_addr().ok().map(|address| address.ip()),
+            Self::Tcp(socket) => socket.socket().peer_addr().ok().map(|address| address.ip()),
             Self::Unix(_) | Self::Custom(_) => None,
         }
     }
@@ -118,14 +126,17 @@ impl Entrance {
     }
 
     /// Accepts the next connection, and returns it with the peer's address.
-    pub(crate) async fn accept(&mut self) -> io::Result<(Socket, String)> {
+    pub(crate) async fn accept(
+        &mut self,
+        poller: Option<&Arc<Poller>>,
+    ) -> io::Result<(Socket, String)> {
         match self {
             Self::Tcp(listeners) => {
                 let (socket, peer) = accept_any(listeners).await?;
-                Ok((Socket::Tcp(socket), peer.to_string()))
+                Ok((Socket::tcp(socket, real(poller))?, peer.to_string()))
             }
             Self::Unix(listener) => {
-                let socket = listener.accept().await?;
+                let socket = listener.accept(real(poller)).await?;
                 Ok((Socket::Unix(socket), format!("{UNIX}{}", listener.path().display())))
             }
             Self::Custom(acceptor) => {
@@ -181,13 +192,12 @@ impl DatagramSocket {
     }
 }
 
-/// Whether the write would block.
-fn is_early(sent: &io::Result<usize>) -> bool {
-    sent.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+fn real(poller: Option<&Arc<Poller>>) -> &Arc<Poller> {
+    poller.expect("only a simulated node lacks a poller, and it has no real sockets")
 }
 
 /// Accepts the next connection on any of the listeners.
-async fn accept_any(listeners: &[TcpListener]) -> io::Result<(TcpStream, SocketAddr)> {
+async fn accept_any(listeners: &[TcpListener]) -> io::Result<(tokio::net::TcpStream, SocketAddr)> {
     poll_fn(|cx| {
         let mut accepted = listeners.iter().map(|listener| listener.poll_accept(cx));
         accepted.find(Poll::is_ready).unwrap_or(Poll::Pending)
@@ -247,14 +257,7 @@ impl AsyncWrite for Socket {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
-            Self::Tcp(socket) => loop {
-                ready!(socket.poll_write_ready(cx))?;
-                let sent =
-                    socket.try_io(Interest::WRITABLE, || platform::send_slices(&*socket, slices));
-                if !is_early(&sent) {
-                    return Poll::Ready(sent);
-                }
-            },
+            Self::Tcp(socket) => Pin::new(socket).poll_write_vectored(cx, slices),
             Self::Unix(socket) => Pin::new(socket).poll_write_vectored(cx, slices),
             Self::Custom(connection) => Pin::new(connection).poll_write_vectored(cx, slices),
         }

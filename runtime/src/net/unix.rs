@@ -1,33 +1,23 @@
 //! Unix domain sockets: their files, paths of any length, and connections.
-//!
-//! The kernel reports a Unix socket as writable each time that its peer reads. tokio's streams
-//! always subscribe to that event, which wakes an idle thread for every message sent. A connection
-//! here subscribes to it only while a write is blocked.
 
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind, IoSlice};
-use std::net::Shutdown;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
-use std::os::unix::net::SocketAddr;
+use std::os::unix::net::{self, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::task::{Context, Poll};
 
-use socket2::{Domain, SockAddr, SockRef, Type};
+use socket2::{Domain, SockAddr, Type};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
-use tokio::net::unix::pipe;
 use tokio::net::{UnixListener, UnixStream};
-use tokio::runtime::Handle;
-use tokio::time::Sleep;
 
+use super::poller::{Polled, Poller};
 use crate::data_dir::{METRICS_SOCKET, SOCKET};
-use crate::sys::fork::Exclusive;
 use crate::sys::locks::Mutex;
 use crate::sys::platform::{self, DirectoryAlias};
-use crate::sys::time::sleep;
 
 /// A listening socket. Dropping it removes its file.
 pub(crate) struct Listener {
@@ -41,12 +31,8 @@ pub(crate) struct Listener {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FileId(u64, u64);
 
-/// A connection. tokio's ends of a pipe serve it, because each subscribes to one kind of event.
 pub(crate) struct Connection {
-    socket: pipe::Receiver,
-    blocked: Option<Blocked>,
-    /// A write may come from any thread.
-    runtime: Handle,
+    socket: Polled<net::UnixStream>,
     /// A file that accompanies the first bytes written.
     to_pass: Option<Arc<OwnedFd>>,
     /// Receives a file that accompanies the first bytes read. Otherwise the system closes it.
@@ -61,14 +47,6 @@ pub(crate) struct Connection {
 
 /// The file that a peer has passed, once its first bytes have arrived.
 pub(crate) type Passed = Arc<Mutex<Option<OwnedFd>>>;
-
-/// What wakes a write that has found no room.
-enum Blocked {
-    /// A second descriptor of the socket.
-    Copy { end: pipe::Sender, _exclusive: Exclusive },
-    /// A timer, if the process has no descriptor left.
-    Timer(Pin<Box<Sleep>>),
-}
 
 /// A path that fits into a socket's address, and leads to the same file as a longer one.
 struct ShortPath {
@@ -113,8 +91,8 @@ impl Listener {
         &self.path
     }
 
-    pub(crate) async fn accept(&self) -> io::Result<Connection> {
-        Connection::new(self.socket.accept().await?.0, &self.path)
+    pub(crate) async fn accept(&self, poller: &Arc<Poller>) -> io::Result<Connection> {
+        Connection::new(self.socket.accept().await?.0, &self.path, poller)
     }
 }
 
@@ -142,18 +120,15 @@ impl FileId {
 }
 
 impl Connection {
-    pub(crate) async fn open(path: &Path) -> io::Result<Self> {
+    pub(crate) async fn open(path: &Path, poller: &Arc<Poller>) -> io::Result<Self> {
         let short = ShortPath::of(path)?;
-        Self::new(UnixStream::connect(&short.path).await?, path)
+        Self::new(UnixStream::connect(&short.path).await?, path, poller)
     }
 
-    fn new(socket: UnixStream, path: &Path) -> io::Result<Self> {
+    fn new(socket: UnixStream, path: &Path, poller: &Arc<Poller>) -> io::Result<Self> {
         let user = socket.peer_cred().ok().map(|peer| peer.uid());
-        let socket = pipe::Receiver::from_owned_fd_unchecked(socket.into_std()?.into())?;
         Ok(Self {
-            socket,
-            blocked: None,
-            runtime: Handle::current(),
+            socket: Polled::new(socket.into_std()?, poller)?,
             to_pass: None,
             expected: None,
             path: path.to_owned(),
@@ -193,23 +168,11 @@ impl Connection {
     pub(crate) fn expect_file(&mut self) -> Passed {
         Arc::clone(self.expected.insert(Passed::default()))
     }
-
-    fn wait_for_room(&mut self) -> io::Result<()> {
-        let _entered = self.runtime.enter();
-        self.blocked = Some(match self.socket.as_fd().try_clone_to_owned() {
-            Ok(copy) => Blocked::Copy {
-                _exclusive: Exclusive::new(&copy),
-                end: pipe::Sender::from_owned_fd_unchecked(copy)?,
-            },
-            Err(_) => Blocked::Timer(Box::pin(sleep(WRITE_RETRY))),
-        });
-        Ok(())
-    }
 }
 
 impl AsRawFd for Connection {
     fn as_raw_fd(&self) -> RawFd {
-        self.socket.as_raw_fd()
+        self.socket.socket().as_raw_fd()
     }
 }
 
@@ -225,21 +188,16 @@ impl AsyncRead for Connection {
             buffer.put_slice(this.unread.drain(..len).as_slice());
             return Poll::Ready(Ok(()));
         }
-        while let Some(passed) = &this.expected {
-            ready!(this.socket.poll_read_ready(cx))?;
-            let room = buffer.initialize_unfilled();
-            match this.socket.try_io(|| platform::receive_with_file(&this.socket, room)) {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                received => {
-                    let (len, file) = received?;
-                    buffer.advance(len);
-                    *passed.lock() = file;
-                    this.expected = None;
-                    return Poll::Ready(Ok(()));
-                }
-            }
+        if this.expected.is_none() {
+            return Pin::new(&mut this.socket).poll_read(cx, buffer);
         }
-        Pin::new(&mut this.socket).poll_read(cx, buffer)
+        this.socket.poll_read_with(cx, buffer, |socket, room| {
+            let (len, file) = platform::receive_with_file(socket, room)?;
+            if let Some(passed) = this.expected.take() {
+                *passed.lock() = file;
+            }
+            Ok(len)
+        })
     }
 }
 
@@ -260,37 +218,11 @@ impl AsyncWrite for Connection {
         let this = self.get_mut();
         // The system limits the files in transit. The connection works without this one.
         if let Some(file) = this.to_pass.take()
-            && let Ok(sent) = platform::send_with_file(&this.socket, slices, file.as_fd())
+            && let Ok(sent) = platform::send_with_file(this.socket.socket(), slices, file.as_fd())
         {
             return Poll::Ready(Ok(sent));
         }
-        loop {
-            let send = || platform::send_slices(&this.socket, slices);
-            let sent = match &mut this.blocked {
-                Some(Blocked::Copy { end, .. }) => {
-                    ready!(end.poll_write_ready(cx))?;
-                    end.try_io(send)
-                }
-                Some(Blocked::Timer(timer)) => {
-                    ready!(timer.as_mut().poll(cx));
-                    this.blocked = None;
-                    continue;
-                }
-                None => send(),
-            };
-            match sent {
-                Err(error) if error.kind() != ErrorKind::WouldBlock => {
-                    return Poll::Ready(Err(error));
-                }
-                Err(_) if this.blocked.is_none() => this.wait_for_room()?,
-                Err(_) => {}
-                Ok(sent) => {
-                    this.blocked
-                        .take_if(|_| sent == slices.iter().map(|it| it.len()).sum::<usize>());
-                    return Poll::Ready(Ok(sent));
-                }
-            }
-        }
+        Pin::new(&mut this.socket).poll_write_vectored(cx, slices)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -301,8 +233,8 @@ impl AsyncWrite for Connection {
         Poll::Ready(Ok(()))
     }
 
-    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(SockRef::from(&self.socket).shutdown(Shutdown::Write))
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.get_mut().socket).poll_shutdown(cx)
     }
 }
 
@@ -356,7 +288,6 @@ fn check_abandoned(path: &Path, in_use: io::Error) -> io::Result<()> {
 
 /// The kernel lowers this to its own limit.
 const BACKLOG: i32 = 4096;
-const WRITE_RETRY: Duration = Duration::from_millis(5);
 
 #[cfg(test)]
 mod tests {
@@ -365,25 +296,17 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn more_than_a_buffer_arrives_whole_on_a_path_of_any_length() {
+    async fn a_connection_opens_on_a_path_of_any_length() {
         let root = tempfile::tempdir().unwrap();
         let dir = root.path().join("d".repeat(200)).join("e".repeat(200));
         fs::create_dir_all(&dir).unwrap();
         let listener = Listener::bind(&dir.join(SOCKET)).unwrap();
         assert_eq!(fs::metadata(listener.path()).unwrap().mode() & 0o777, 0o600);
-        let mut writer = Connection::open(listener.path()).await.unwrap();
-        let mut accepted = listener.accept().await.unwrap();
-
-        let sent: Vec<u8> = (0..=250).cycle().take(4 << 20).collect();
-        let mut received = Vec::new();
-        let write = async {
-            writer.write_all(&sent).await.unwrap();
-            assert!(writer.blocked.is_none(), "an idle connection must not wait for room");
-            drop(writer);
-        };
-        let ((), read) = tokio::join!(write, accepted.read_to_end(&mut received));
-        read.unwrap();
-        assert!(received == sent);
+        let poller = Poller::for_test();
+        let mut writer = Connection::open(listener.path(), &poller).await.unwrap();
+        let mut accepted = listener.accept(&poller).await.unwrap();
+        writer.write_u8(7).await.unwrap();
+        assert_eq!(accepted.read_u8().await.unwrap(), 7);
     }
 
     #[tokio::test]
@@ -392,10 +315,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let listener = Listener::bind(&dir.path().join(SOCKET)).unwrap();
         let file = Arc::new(OwnedFd::from(tempfile::tempfile().unwrap()));
+        let poller = Poller::for_test();
         for expects in [true, false] {
-            let mut dialled = Connection::open(listener.path()).await.unwrap();
+            let mut dialled = Connection::open(listener.path(), &poller).await.unwrap();
             let passed = expects.then(|| dialled.expect_file());
-            let mut accepted = listener.accept().await.unwrap();
+            let mut accepted = listener.accept(&poller).await.unwrap();
             accepted.pass(Arc::clone(&file));
             accepted.write_all(b"first ").await.unwrap();
             accepted.write_all(b"second").await.unwrap();

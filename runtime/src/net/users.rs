@@ -50,6 +50,7 @@ impl Admission {
         if !checks_users(options) {
             return Ok(Self::Admitted);
         }
+        let socket = socket.socket();
         let (local, peer) = (socket.local_addr()?, socket.peer_addr()?);
         if dialled && !peer.ip().to_canonical().is_loopback() {
             return Ok(Self::Admitted);

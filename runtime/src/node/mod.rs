@@ -27,6 +27,7 @@
 //! | `replication`, `compaction` | changing the replica count; disk usage and manual compaction |
 //! | `admin_calls` | the log output about administrative calls; the notice of a backup |
 //! | `upgrade` | finalizing an upgrade |
+//! | `receiving` | the program's threads and event loop as readers of their own replies |
 //! | `submit` | the callback interface for language bindings |
 
 mod access;
@@ -51,6 +52,7 @@ pub(crate) mod load;
 pub(crate) mod metrics;
 pub(crate) mod opening;
 mod placements;
+pub(crate) mod receiving;
 mod repairs;
 pub(crate) mod replacement;
 mod replication;

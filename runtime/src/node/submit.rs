@@ -18,6 +18,7 @@ use crate::error::Error;
 use crate::state::events::Phase;
 use crate::state::inbox::Item;
 use crate::state::leases::LeaseId;
+use crate::sys::errand;
 use crate::sys::mailbox::Closed;
 use crate::sys::task::Task;
 use crate::topic::job::not_kept;
@@ -193,6 +194,13 @@ impl Node {
     #[doc(hidden)]
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn_boxed(Box::pin(task));
+    }
+
+    /// Polls a future now, and again on each thread that wakes it, so it needs no task. It must not
+    /// block or use timers, and may await only the response to a request of this node.
+    #[doc(hidden)]
+    pub fn start_errand(&self, errand: impl Future<Output = ()> + Send + 'static) {
+        if self.inner.shared.lane.is_some() { self.spawn(errand) } else { errand::start(errand) }
     }
 
     fn spawn_boxed(&self, task: Task) {

@@ -5,10 +5,12 @@
 //! | `startup` | the steps of a start |
 //! | `resources` | the runtime of the sockets, the ports and the data directory's lock |
 //! | `recovery` | the recovery of the WAL and the store |
+//! | `server` | the thread that does all the work of a lightly loaded member |
 //! | `simulated` | binding and recovery on a simulated host |
 
 mod recovery;
 mod resources;
+mod server;
 mod simulated;
 mod startup;
 

@@ -19,7 +19,7 @@ use ring_core::ids::{MemberId, RequestId};
 use ring_core::request::{self as core, Failure, Kind, Side, StreamId, Target, Way};
 use tokio::sync::oneshot;
 
-use self::handler::{Handler, Routes};
+use self::handler::{Executor, Handler, Routes};
 pub use self::handler::{HandlerError, Incoming};
 pub(crate) use self::host::RequestHost;
 use self::monitoring::Trace;
@@ -408,6 +408,26 @@ impl Node {
         self.add_handler(route, Handler::new(handler, self.inner.executor()).in_order())
     }
 
+    /// Like [`Node::handle_in_order`], but the handler's future needs no task: each thread that
+    /// wakes it polls it. It must not block or use timers.
+    ///
+    /// # Errors
+    /// The same as [`Node::handle`].
+    #[doc(hidden)]
+    pub fn handle_as_errands<F, A>(
+        &self,
+        route: Option<&str>,
+        handler: F,
+    ) -> Result<(), HandleError>
+    where
+        F: Fn(Incoming) -> A + Send + Sync + 'static,
+        A: Future<Output = Result<Response, HandlerError>> + Send + 'static,
+    {
+        let is_simulated = self.inner.shared.lane.is_some();
+        let executor = if is_simulated { self.inner.executor().into() } else { Executor::Wakers };
+        self.add_handler(route, Handler::new(handler, executor).in_order())
+    }
+
     /// Declares that all handlers are registered. From now on, a request without a handler fails
     /// with [`RequestFailure::NoRoute`](crate::errors::RequestFailure::NoRoute). Only a node opened
     /// with [`Options::hold_requests`](crate::Options::hold_requests) needs this call.
@@ -530,9 +550,7 @@ impl Requests {
         let what = core::Request { target, kind, route, headers, body, streams, deadline };
         let outgoing = OutgoingRequest { request: number, what, ends };
         let item = Item::RequestCommand(RequestCommand::Ask(Box::new(outgoing)));
-        // A lone request runs on the caller's thread. Concurrent requests are queued for the core
-        // thread, which batches them.
-        let put = inbox.put_if_room(item, held + ITEM_BYTES, is_alone);
+        let put = inbox.put_call_if_room(item, held + ITEM_BYTES, is_alone);
         if let Err(error) = put {
             drop(self.pending.end(number));
             let error = match error {

@@ -307,14 +307,10 @@ impl Calls {
         RequestId(self.requests.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
-    /// Runs a lone call on the caller's thread. Concurrent calls are queued for the core thread,
-    /// which batches them.
     fn hand_over(&self, item: Item, concurrency: Concurrency) {
         // If the node has just stopped, its shutdown fails all calls, including this call.
-        let _: Result<(), Closed> = match concurrency {
-            Concurrency::None => self.inbox.put_here(item, 0),
-            Concurrency::Some | Concurrency::Quick => self.inbox.put(item, 0),
-        };
+        let _: Result<(), Closed> =
+            self.inbox.put_call(item, matches!(concurrency, Concurrency::None));
     }
 
     /// Adds a call to the table.

@@ -18,13 +18,15 @@
 //!    therefore does the work, and connection tasks keep reading.
 //! 4. *The core thread runs the timers.* It is woken when another thread's turn moves a deadline
 //!    earlier. It also handles shutdown, halts and panics, which no other thread handles.
-//! 5. *No other lock* is held by the thread that runs core, and only the core thread blocks on the
-//!    core lock. Code called from a turn may therefore do anything, including queuing an item.
+//! 5. *No other lock* is held by the thread that runs core, except that of a desk, and only the core
+//!    thread blocks on the core lock. Code called from a turn may therefore do anything, including
+//!    queuing an item.
 //!
 //! Core stalls while the holder of the core lock is descheduled, whichever thread that is.
 
 use std::sync::atomic::{AtomicUsize, Ordering, fence};
 use std::sync::{Arc, mpsc};
+use std::task::Waker;
 
 use ring_core::call::Call;
 use ring_core::error::Refused;
@@ -36,12 +38,14 @@ use ring_core::time::Instant;
 use ring_core::wire::Message;
 use tokio::sync::{Notify, oneshot};
 
+use super::loans::Lender;
 use super::request_command::RequestCommand;
 use super::resolved::Resolved;
 use super::tracks::Tracking;
 use crate::error::finalize::FinalizeError;
 use crate::net::link::Link;
 use crate::net::udp::Addressed;
+use crate::sys::errand;
 use crate::sys::locks::Mutex;
 use crate::sys::mailbox::{Closed, Mailbox, PushError, Taken};
 use crate::sys::node_thread::as_node_thread;
@@ -61,6 +65,19 @@ pub(crate) struct Inbox {
     handling: AtomicUsize,
     /// The node's process, on a simulated host.
     process: Option<Process>,
+    pub(crate) lender: Lender,
+    /// Woken when the inbox closes.
+    server: Mutex<Option<Waker>>,
+}
+
+/// The kind of thread that runs a turn or a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Runner {
+    /// `ring-serve`, which does the turn's jobs next, and runs the turn after a job.
+    Server,
+    /// A thread or the event loop of the program, which has borrowed the sockets.
+    Borrower,
+    Other,
 }
 
 /// An input for core.
@@ -130,7 +147,7 @@ pub(crate) trait Core: Send {
     /// Processes all queued items on the core thread.
     fn work(&mut self) -> Next;
     /// Processes queued items on another thread. Returns true if the core thread must be woken.
-    fn work_here(&mut self) -> bool;
+    fn work_here(&mut self, runner: Runner) -> bool;
     /// Notifies all other threads that the node has stopped. This is the core thread's last step.
     fn end(self: Box<Self>);
 }
@@ -152,7 +169,7 @@ impl Deferred<'_> {
     pub(crate) async fn turn(mut self) {
         tokio::task::yield_now().await;
         if let Some(inbox) = self.0.take().filter(|inbox| !inbox.items.is_empty()) {
-            inbox.work_here();
+            inbox.work_here(Runner::Other);
         }
     }
 }
@@ -174,6 +191,8 @@ impl Inbox {
             asked: AtomicUsize::new(0),
             handling: AtomicUsize::new(0),
             process: world::current(),
+            lender: Lender::default(),
+            server: Mutex::default(),
         }
     }
 
@@ -186,8 +205,22 @@ impl Inbox {
     /// lock and have no more urgent work.
     pub(crate) fn put_here(&self, item: Item, bytes: usize) -> Result<(), Closed> {
         self.items.push_quietly(item, bytes)?;
-        self.work_here();
+        self.work_here(Runner::Other);
         Ok(())
+    }
+
+    /// Queues the result of a job, unless the node has stopped.
+    pub(crate) fn put_result(&self, item: Item, runner: Runner) {
+        let _: Result<(), Closed> = match runner {
+            Runner::Server => self.items.push_quietly(item, 0),
+            Runner::Borrower | Runner::Other => self.put_here(item, 0),
+        };
+    }
+
+    /// Queues a call or a request. A lone one runs on the caller's thread. Concurrent ones are
+    /// batched, by the caller's event loop or else by the core thread.
+    pub(crate) fn put_call(&self, item: Item, is_alone: bool) -> Result<(), Closed> {
+        self.items.push_quietly(item, 0).map(|()| self.start_call(is_alone))
     }
 
     /// Like `put`, but does not wake the core thread. The caller runs the turn through the returned
@@ -197,20 +230,30 @@ impl Inbox {
         Ok(Deferred(Some(self)))
     }
 
-    /// Like `put`, or `put_here` if `here` is true, but fails if the inbox is full.
-    pub(crate) fn put_if_room(
+    /// Like `put_call`, but fails if the inbox is full.
+    pub(crate) fn put_call_if_room(
         &self,
         item: Item,
         bytes: usize,
-        here: bool,
+        is_alone: bool,
     ) -> Result<(), PushError> {
-        self.items.push_quietly_if_room(item, bytes, BYTES_MAX)?;
-        if here {
-            self.work_here();
-        } else {
+        self.items.push_quietly_if_room(item, bytes, BYTES_MAX).map(|()| self.start_call(is_alone))
+    }
+
+    fn start_call(&self, is_alone: bool) {
+        let is_held = self.lender.on_call(is_alone);
+        if is_alone {
+            self.work_here(Runner::Other);
+        } else if !is_held {
             self.items.wake();
         }
-        Ok(())
+    }
+
+    /// Makes the core thread start the calls that a blocked event loop has left in the inbox.
+    pub(crate) fn start_held_calls(&self) {
+        if !self.items.is_empty() {
+            self.items.wake();
+        }
     }
 
     /// Waits while the inbox is full, then queues the item. Runs core on this thread if the item is
@@ -225,6 +268,10 @@ impl Inbox {
                 break;
             }
             room.await;
+        }
+        // The thread that has read the item runs a turn next.
+        if errand::is_away() {
+            return self.items.push_quietly(item, bytes);
         }
         if bytes > HERE_BYTES || !self.is_calm() {
             return self.put(item, bytes);
@@ -276,7 +323,7 @@ impl Inbox {
     }
 
     /// Processes queued items on this thread if the core lock is free.
-    fn work_here(&self) {
+    pub(crate) fn work_here(&self, runner: Runner) {
         // A scenario may hold the node of a host that is paused.
         if self.process.as_ref().is_some_and(|process| !process.is_running_here()) {
             return self.items.wake();
@@ -290,7 +337,7 @@ impl Inbox {
             let Some(core) = &mut *core_lock else {
                 return self.items.wake();
             };
-            let wants_thread = as_node_thread(|| core.work_here());
+            let wants_thread = as_node_thread(|| core.work_here(runner));
             drop(core_lock);
             if wants_thread {
                 break;
@@ -332,6 +379,15 @@ impl Inbox {
     pub(crate) fn set_load(&self, asked: usize, handling: usize) {
         self.asked.store(asked, Ordering::Relaxed);
         self.handling.store(handling, Ordering::Relaxed);
+    }
+
+    /// The number of queued messages, without heartbeats and votes.
+    pub(crate) fn queued_load(&self) -> usize {
+        let load = |item: &Item| {
+            let Item::Messages { messages, .. } = item else { return 0 };
+            messages.iter().filter(|message| !message.urgent()).count()
+        };
+        self.items.peek(|items| items.iter().map(load).sum())
     }
 
     /// Whether connection readers must wait.
@@ -381,6 +437,15 @@ impl Inbox {
     pub(crate) fn close(&self) {
         self.items.close();
         self.room.notify_waiters();
+        self.server.lock().take().into_iter().for_each(Waker::wake);
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.items.is_closed()
+    }
+
+    pub(crate) fn wake_at_close(&self, server: Waker) {
+        *self.server.lock() = Some(server);
     }
 
     /// Drops the items queued after core's last turn, which signals the shutdown to their callers.

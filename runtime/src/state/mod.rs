@@ -3,7 +3,9 @@
 //! | module | contents |
 //! |---|---|
 //! | `inbox` | core's input queue, and the core lock |
+//! | `desk` | the WAL and the store, as jobs that two threads can do |
 //! | `calls` | calls in flight |
+//! | `loans` | on a client: the calls whose thread reads their replies |
 //! | `read_cache` | the results of reads that need no message |
 //! | `observer` | on a simulated host: the timeline of the calls, and lost responses |
 //! | `events` | events, and the node state derived from them |
@@ -31,6 +33,7 @@ mod access;
 pub(crate) mod calls;
 pub(crate) mod client_ids;
 pub(crate) mod clients;
+pub(crate) mod desk;
 pub(crate) mod disk;
 pub(crate) mod events;
 pub(crate) mod health;
@@ -39,6 +42,7 @@ pub(crate) mod inbox;
 pub(crate) mod last_turn;
 pub(crate) mod leases;
 pub(crate) mod ledger;
+mod loans;
 pub(crate) mod meters;
 pub(crate) mod observer;
 mod obstacles;
@@ -70,6 +74,7 @@ use ring_core::shard::task::StoreTask;
 use self::access::Access;
 use self::calls::Calls;
 use self::clients::Clients;
+use self::desk::Desks;
 use self::disk::Disk;
 use self::events::Publisher;
 use self::health::Health;
@@ -127,6 +132,7 @@ pub(crate) struct Shared {
     pub(crate) ledger: Option<Arc<Ledger>>,
 
     pub(crate) inbox: Arc<Inbox>,
+    pub(crate) desks: Desks,
     pub(crate) calls: Calls,
     pub(crate) holders: Holders,
     pub(crate) takers: Takers,
@@ -235,6 +241,7 @@ impl Shared {
                 cache,
                 Arc::clone(&tally),
             ),
+            desks: Desks::default(),
             holders: Holders::new(&options.name, start),
             takers: Takers::default(),
             events: Publisher::new(Arc::clone(&health)),

@@ -82,8 +82,9 @@ mod uncached;
 mod upkeep;
 mod version;
 
-use std::path::Path;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use ring_core::io::Input;
 use ring_core::shard::Worker;
@@ -92,9 +93,9 @@ use ring_core::store::StoreError;
 
 use crate::error::open::OpenError;
 use crate::state::Shared;
-use crate::state::inbox::Item;
-use crate::sys::mailbox::{Closed, Mailbox, Taken};
-use crate::sys::panics::{catch, panic_text};
+use crate::state::desk::{Job, Stop};
+use crate::state::inbox::{Item, Runner};
+use crate::sys::mailbox::Mailbox;
 use crate::sys::time;
 
 pub(crate) use damaged::DamagedStore;
@@ -109,94 +110,98 @@ pub(crate) use upkeep::Upkept;
 
 /// Runs the store thread until the mailbox is closed and empty, or the store fails. No task runs
 /// after `Shared::seal` has forbidden writes.
-pub(crate) async fn run<S: Upkept<Snapshot: Send> + Send>(
-    mut worker: Worker<S>,
-    place: &Path,
-    tasks: &Mailbox<StoreTask>,
-    shared: &Shared,
+pub(crate) async fn run<S: Upkept<Snapshot: Send> + Send + 'static>(
+    worker: Worker<S>,
+    place: PathBuf,
+    tasks: Arc<Mailbox<StoreTask>>,
+    shared: &Arc<Shared>,
 ) {
-    let worked = catch(Box::pin(async {
-        let mut taken = Vec::new();
-        let mut upkeep = Upkeep::of(&worker);
+    let job = StoreJob { upkeep: Upkeep::of(&worker), worker, place, shared: Arc::clone(shared) };
+    shared.desks.store.run(job, tasks).await;
+}
+
+struct StoreJob<S: Upkept> {
+    worker: Worker<S>,
+    upkeep: Option<Upkeep>,
+    /// Names the store in messages.
+    place: PathBuf,
+    shared: Arc<Shared>,
+}
+
+impl<S: Upkept<Snapshot: Send> + Send + 'static> Job for StoreJob<S> {
+    type Task = StoreTask;
+    const IS_ALWAYS_SLOW: bool = false;
+
+    fn is_awaited(task: &StoreTask) -> bool {
+        !matches!(task, StoreTask::Apply { answers: false, .. })
+    }
+
+    fn keep_up(&mut self, _: Runner) -> Option<Instant> {
+        let tidy_at = self.worker.has_garbage().then(|| time::now() + TIDY_PAUSE);
+        tidy_at.or(self.upkeep.as_ref().and_then(Upkeep::deadline))
+    }
+
+    /// A long series sends its results in parts, or core would take a busy store for a stalled one.
+    fn work(&mut self, tasks: &mut Vec<StoreTask>, runner: Runner) -> Result<(), Stop> {
+        let mut rest = tasks.drain(..);
         loop {
-            let tidy_at = worker.has_garbage().then(|| time::now() + TIDY_PAUSE);
-            let until = tidy_at.or(upkeep.as_ref().and_then(Upkeep::deadline));
-            let closed = tasks.next(&mut taken, until).await == Taken::Closed;
-            if !taken.is_empty() {
-                // In a simulation, a loop of calls must let the clock advance.
-                time::disk_delay().await;
+            self.check_unsealed()?;
+            let (first, mut done) = (rest.next(), Vec::new());
+            let has_more = !rest.as_slice().is_empty();
+            let end = has_more.then(|| time::now() + self.shared.options.timers.election_max / 4);
+            let timely = std::iter::from_fn(|| {
+                if rest.as_slice().is_empty() || time::now() >= end? { None } else { rest.next() }
+            });
+            self.worker.run(first.into_iter().chain(timely), &mut done);
+            if let Some(table) = &self.shared.table {
+                table.count_changes(self.worker.changed_keys());
             }
-            if shared.shutdown.is_sealed() {
-                return;
+            if let Some(upkeep) = &mut self.upkeep {
+                upkeep.after_run(&mut self.worker, &mut done, &self.shared);
             }
-            let mut done = Vec::new();
-            if closed {
-                worker.finish(&mut done);
-            } else if !run_tasks(&mut worker, &mut upkeep, &mut taken, &mut done, (place, shared)) {
-                return;
+            self.answer(done, runner)?;
+            if rest.as_slice().is_empty() {
+                self.shared.shard_sizes.serve(&self.worker);
+                return Ok(());
             }
-            if !answer(done, place, shared) || closed {
-                return;
-            }
-            shared.shard_sizes.serve(&worker);
         }
-    }));
-    if let Err(panic) = worked.await {
-        let problem = format!("a defect of libring: {}", panic_text(&*panic));
+    }
+
+    fn finish(&mut self) -> Result<(), Stop> {
+        self.check_unsealed()?;
+        let mut done = Vec::new();
+        self.worker.finish(&mut done);
+        self.answer(done, Runner::Other)
+    }
+
+    fn fail(&self, problem: String) {
         tracing::error!(problem, "the store failed");
         let error = StoreError::failure(problem);
-        shared.inbox.put_input(Input::Store(StoreDone::Failed { error }));
+        self.shared.inbox.put_input(Input::Store(StoreDone::Failed { error }));
     }
 }
 
-/// Runs the tasks, and leaves the last results in `done`. A long series sends its results in parts,
-/// or core would take a busy store for a stalled one. Returns false if the thread must end.
-fn run_tasks<S: Upkept>(
-    worker: &mut Worker<S>,
-    upkeep: &mut Option<Upkeep>,
-    tasks: &mut Vec<StoreTask>,
-    done: &mut Vec<StoreDone>,
-    (place, shared): (&Path, &Shared),
-) -> bool {
-    let mut rest = tasks.drain(..);
-    loop {
-        let first = rest.next();
-        let has_more = !rest.as_slice().is_empty();
-        let end = has_more.then(|| time::now() + shared.options.timers.election_max / 4);
-        let timely = std::iter::from_fn(|| {
-            if rest.as_slice().is_empty() || time::now() >= end? { None } else { rest.next() }
-        });
-        worker.run(first.into_iter().chain(timely), done);
-        if let Some(table) = &shared.table {
-            table.count_changes(worker.changed_keys());
-        }
-        if let Some(upkeep) = upkeep {
-            upkeep.after_run(worker, done, shared);
-        }
-        if rest.as_slice().is_empty() {
-            return true;
-        }
-        if !answer(std::mem::take(done), place, shared) || shared.shutdown.is_sealed() {
-            return false;
-        }
+impl<S: Upkept> StoreJob<S> {
+    fn check_unsealed(&self) -> Result<(), Stop> {
+        if self.shared.shutdown.is_sealed() { Err(Stop::Quiet) } else { Ok(()) }
     }
-}
 
-/// Sends the results to core. Returns false if the store has failed.
-fn answer(mut done: Vec<StoreDone>, place: &Path, shared: &Shared) -> bool {
-    let mut well = true;
-    for done in &mut done {
-        if let StoreDone::Failed { error } = done {
-            *error = StoreError::new(error.kind(), format!("{}: {error}", place.display()));
-            tracing::error!(problem = error.cause(), "the store failed");
-            well = false;
+    /// Sends the results to core. Fails if the store has failed.
+    fn answer(&self, mut done: Vec<StoreDone>, runner: Runner) -> Result<(), Stop> {
+        let mut result = Ok(());
+        for done in &mut done {
+            if let StoreDone::Failed { error } = done {
+                *error =
+                    StoreError::new(error.kind(), format!("{}: {error}", self.place.display()));
+                tracing::error!(problem = error.cause(), "the store failed");
+                result = Err(Stop::Quiet);
+            }
         }
+        if !done.is_empty() {
+            self.shared.inbox.put_result(Item::Store(done), runner);
+        }
+        result
     }
-    if !done.is_empty() {
-        // The node may have stopped in the meantime.
-        let _: Result<(), Closed> = shared.inbox.put_here(Item::Store(done), 0);
-    }
-    well
 }
 
 /// Returns a `map_err` adapter for a failed operation on the store at `path` before a member runs.

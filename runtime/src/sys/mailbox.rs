@@ -107,21 +107,19 @@ impl<T> Mailbox<T> {
     }
 
     /// Queues all items in order and leaves `items` empty. Drops them if the mailbox is closed.
-    pub(crate) fn push_all(&self, items: &mut Vec<T>) {
-        if items.is_empty() {
-            return;
-        }
+    /// With `wakes`, the consumer is woken for these items, and for earlier quiet ones.
+    pub(crate) fn push_all(&self, items: &mut Vec<T>, wakes: bool) {
         let mut state = self.state.lock();
         if state.closed {
             items.clear();
-            return;
-        }
-        if state.items.is_empty() {
+        } else if state.items.is_empty() && !items.is_empty() {
             std::mem::swap(&mut state.items, items);
         } else {
             state.items.append(items);
         }
-        self.unlock_and_wake(state);
+        if wakes && !state.items.is_empty() {
+            self.unlock_and_wake(state);
+        }
     }
 
     /// Wakes the consumer after a quiet push.
@@ -141,26 +139,21 @@ impl<T> Mailbox<T> {
         self.state.lock().bytes
     }
 
-    /// [`Mailbox::take`] for the body of a thread, which may be a task of a simulation.
-    pub(crate) async fn next(&self, into: &mut Vec<T>, until: Option<Instant>) -> Taken {
-        let Some(woken) = &self.woken else { return self.take(into, until) };
-        let is_nudged = self.await_wake(woken, until).await;
-        match self.take_now(into) {
-            Taken::Late if is_nudged => Taken::Items(0),
-            taken @ (Taken::Items(_) | Taken::Late | Taken::Closed) => taken,
-        }
+    /// Shows the queued items to `look`, which must be quick.
+    pub(crate) fn peek<R>(&self, look: impl FnOnce(&[T]) -> R) -> R {
+        look(&self.state.lock().items)
     }
 
-    /// [`Mailbox::wait`] for the body of a thread.
+    /// [`Mailbox::wait`] for the body of a thread, which may be a task of a simulation.
     pub(crate) async fn idle(&self, until: Option<Instant>) {
         match &self.woken {
-            Some(woken) => _ = self.await_wake(woken, until).await,
+            Some(woken) => self.await_wake(woken, until).await,
             None => self.wait(until),
         }
     }
 
-    /// Like `wait`, but yields. Returns whether the consumer was nudged.
-    async fn await_wake(&self, woken: &Notify, until: Option<Instant>) -> bool {
+    /// Like `wait`, but yields.
+    async fn await_wake(&self, woken: &Notify, until: Option<Instant>) {
         loop {
             let left = until.map_or(Duration::MAX, |until| until - time::now());
             {
@@ -169,30 +162,21 @@ impl<T> Mailbox<T> {
                 let is_ready = is_nudged || !state.items.is_empty() || state.closed;
                 state.is_asleep = !is_ready && !left.is_zero();
                 if !state.is_asleep {
-                    return is_nudged;
+                    return;
                 }
             }
             let _: Result<(), _> = time::timeout(left, woken.notified()).await;
         }
     }
 
-    /// Moves all queued items into `into`, which must be empty. Waits for an item, the deadline
-    /// `until`, or a nudge. After a nudge there may be no item.
+    /// [`Mailbox::wait`], and then [`Mailbox::take_now`].
+    #[cfg(test)]
     pub(crate) fn take(&self, into: &mut Vec<T>, until: Option<Instant>) -> Taken {
-        let mut state = self.state.lock();
-        loop {
-            let nudged = std::mem::take(&mut state.nudged);
-            let taken = state.take(into);
-            match (taken, until) {
-                (Taken::Items(_) | Taken::Closed, _) => return taken,
-                (Taken::Late, _) if nudged => return Taken::Items(0),
-                (Taken::Late, Some(until)) if Instant::now() >= until => return Taken::Late,
-                (Taken::Late, _) => state = self.sleep(state, until),
-            }
-        }
+        self.wait(until);
+        self.take_now(into)
     }
 
-    /// Like `take`, but returns [`Taken::Late`] instead of waiting.
+    /// Moves all queued items into `into`, which must be empty.
     pub(crate) fn take_now(&self, into: &mut Vec<T>) -> Taken {
         self.state.lock().take(into)
     }
@@ -285,8 +269,8 @@ mod tests {
     fn a_nudge_wakes_once() {
         let mailbox = Mailbox::<u8>::new();
         mailbox.nudge();
-        assert_eq!(mailbox.take(&mut Vec::new(), None), Taken::Items(0));
-        assert_eq!(mailbox.take(&mut Vec::new(), Some(Instant::now())), Taken::Late);
+        assert_eq!(mailbox.take(&mut Vec::new(), None), Taken::Late);
+        assert!(!mailbox.state.lock().nudged);
         mailbox.close();
         mailbox.nudge();
         assert_eq!(mailbox.take(&mut Vec::new(), None), Taken::Closed);

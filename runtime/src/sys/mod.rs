@@ -9,6 +9,7 @@
 //! | `locks` | mutexes and condition variables, optionally fork-safe |
 //! | `mailbox` | a multi-producer queue that its consumer drains in batches |
 //! | `task` | one type for the tasks of a node |
+//! | `errand` | futures that run on the thread that wakes them |
 //! | `coop` | awaiting tokio's channels on any executor |
 //! | `stream` | the conversion of readers to streams |
 //! | `node_thread` | the marker of threads that belong to a node |
@@ -21,6 +22,7 @@
 
 pub(crate) mod clock;
 pub(crate) mod coop;
+pub(crate) mod errand;
 pub(crate) mod fd_limit;
 pub(crate) mod fd_retry;
 pub(crate) mod fork;

@@ -43,11 +43,11 @@ use crate::data_dir::{
 use crate::error::hint::OTHER_LIMITS;
 use crate::error::open::OpenError;
 use crate::state::Shared;
-use crate::state::inbox::Item;
+use crate::state::desk::{Job, Stop};
+use crate::state::inbox::{Item, Runner};
 use crate::sys::fd_retry::FdRetry;
 use crate::sys::fork::ExclusiveFile;
-use crate::sys::mailbox::{Closed, Mailbox, Taken};
-use crate::sys::panics::{catch, panic_text};
+use crate::sys::mailbox::Mailbox;
 use crate::sys::time;
 
 use blocks::Blocks;
@@ -68,59 +68,84 @@ pub(crate) enum WalTask {
 /// Runs the WAL thread until the mailbox is closed and empty, or the WAL fails. Nothing is written
 /// after `Shared::seal` has forbidden writes. Returns true if all submitted batches are durable.
 pub(crate) async fn run(
-    mut writer: Writer<impl Disk>,
-    tasks: &Mailbox<WalTask>,
-    shared: &Shared,
+    writer: Writer<impl Disk + 'static>,
+    tasks: Arc<Mailbox<WalTask>>,
+    shared: &Arc<Shared>,
 ) -> bool {
-    let worked = catch(Box::pin(async {
-        let mut taken = Vec::new();
-        let mut keep_until = None;
-        let mut gauge = Gauge::default();
-        let mut presence = Presence::default();
-        loop {
-            if let Some(disk) = gauge.read(|| writer.disk.space()) {
-                let _: Result<(), Closed> = shared.inbox.put_here(Item::Disk(disk), 0);
-            }
-            if presence.is_due() {
-                presence.check(shared, || writer.find_lost());
-            }
-            let free_at = writer.disk.free_removed();
-            let mark_at = writer.marker.as_mut().and_then(|it| it.drive(&shared.clock));
-            let deadlines = [keep_until, gauge.deadline(), presence.deadline(), free_at, mark_at];
-            let until = deadlines.into_iter().flatten().min();
-            if tasks.next(&mut taken, until).await == Taken::Closed {
-                break;
-            }
-            time::disk_delay().await;
-            if shared.shutdown.is_sealed() {
-                return Ok(false);
-            }
-            let began = shared.clock.instant();
-            if let Some(upto) = writer.work_off(&mut taken)? {
-                shared.meters.sync.lock().record(shared.clock.instant().since(began));
-                // The node may have stopped in the meantime.
-                let _: Result<(), Closed> = shared.inbox.put_here(Item::Stored { upto }, 0);
-                if let Some((mark, marker)) = writer.end_mark().zip(writer.marker.as_mut()) {
-                    marker.on_synced(&shared.clock, mark);
-                }
-            }
-            keep_until = writer.keep_buffer(keep_until);
-        }
-        if !shared.shutdown.is_sealed() {
-            presence.check(shared, || writer.find_lost());
-            writer.close_segment()?;
-            writer.marker.take().into_iter().for_each(Marker::close);
-        }
-        Ok(!shared.shutdown.is_sealed() && !presence.is_lost())
-    }));
-    let problem = match worked.await {
-        Ok(Ok(is_durable)) => return is_durable,
-        Ok(Err(problem)) => problem,
-        Err(panic) => format!("a defect of libring: {}", panic_text(&*panic)),
+    let job = WalJob {
+        writer,
+        shared: Arc::clone(shared),
+        keep_until: None,
+        gauge: Gauge::default(),
+        presence: Presence::default(),
     };
-    tracing::error!(problem, "the WAL failed");
-    shared.inbox.put_input(Input::LogFailed { problem });
-    false
+    shared.desks.log.run(job, tasks).await
+}
+
+struct WalJob<D: Disk> {
+    writer: Writer<D>,
+    shared: Arc<Shared>,
+    /// When the writer frees a large buffer.
+    keep_until: Option<Instant>,
+    gauge: Gauge,
+    presence: Presence,
+}
+
+impl<D: Disk> WalJob<D> {
+    fn check_unsealed(&self) -> Result<(), Stop> {
+        if self.shared.shutdown.is_sealed() { Err(Stop::Quiet) } else { Ok(()) }
+    }
+}
+
+impl<D: Disk + 'static> Job for WalJob<D> {
+    type Task = WalTask;
+    const IS_ALWAYS_SLOW: bool = true;
+
+    fn is_awaited(task: &WalTask) -> bool {
+        matches!(task, WalTask::Append(_))
+    }
+
+    fn keep_up(&mut self, runner: Runner) -> Option<Instant> {
+        let Self { writer, shared, keep_until, gauge, presence } = self;
+        if let Some(disk) = gauge.read(|| writer.disk.space()) {
+            shared.inbox.put_result(Item::Disk(disk), runner);
+        }
+        if presence.is_due() {
+            presence.check(shared, || writer.find_lost());
+        }
+        let free_at = writer.disk.free_removed();
+        let mark_at = writer.marker.as_mut().and_then(|it| it.drive(&shared.clock));
+        let deadlines = [*keep_until, gauge.deadline(), presence.deadline(), free_at, mark_at];
+        deadlines.into_iter().flatten().min()
+    }
+
+    fn work(&mut self, tasks: &mut Vec<WalTask>, runner: Runner) -> Result<(), Stop> {
+        self.check_unsealed()?;
+        let Self { writer, shared, keep_until, .. } = self;
+        let began = shared.clock.instant();
+        if let Some(upto) = writer.work_off(tasks).map_err(Stop::Failed)? {
+            shared.meters.sync.lock().record(shared.clock.instant().since(began));
+            shared.inbox.put_result(Item::Stored { upto }, runner);
+            if let Some((mark, marker)) = writer.end_mark().zip(writer.marker.as_mut()) {
+                marker.on_synced(&shared.clock, mark);
+            }
+        }
+        *keep_until = writer.keep_buffer(*keep_until);
+        Ok(())
+    }
+
+    fn finish(&mut self) -> Result<(), Stop> {
+        self.check_unsealed()?;
+        self.presence.check(&self.shared, || self.writer.find_lost());
+        self.writer.close_segment().map_err(Stop::Failed)?;
+        self.writer.marker.take().into_iter().for_each(Marker::close);
+        if self.presence.is_lost() { Err(Stop::Quiet) } else { self.check_unsealed() }
+    }
+
+    fn fail(&self, problem: String) {
+        tracing::error!(problem, "the WAL failed");
+        self.shared.inbox.put_input(Input::LogFailed { problem });
+    }
 }
 
 /// The disk operations that the WAL needs.

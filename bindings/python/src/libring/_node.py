@@ -133,7 +133,7 @@ class Opening:
             # After an exception, wait only briefly for calls in flight.
             await self._node.close(timeout=None if error is None else 1)
 
-    async def _open(self) -> Node:
+    async def _open(self, attaches_loop: bool = True) -> Node:
         loop = asyncio.get_running_loop()
         options = self._options
         stop_abandoned()
@@ -144,6 +144,8 @@ class Opening:
         opening.add(core)
         try:
             await core.start(options.c)
+            if attaches_loop:
+                core.attach_loop()
         except (RingError, asyncio.CancelledError):
             await core.free()
             raise

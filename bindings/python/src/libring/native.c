@@ -154,6 +154,17 @@ static ring_status_t py_health(py_node_t *n, int is_readiness, ring_error_t *err
   return status;
 }
 
+/* A descriptor or a status. */
+static int32_t py_attach_loop(py_node_t *n) {
+  CALL(n, ring_node_attach_loop(n->node));
+  return status;
+}
+
+static ring_status_t py_receive(py_node_t *n) {
+  CALL(n, ring_node_receive(n->node));
+  return status;
+}
+
 /* 1, 0 or a status. */
 static int32_t py_is_host(py_node_t *n) {
   CALL(n, ring_node_is_host(n->node));

@@ -23,6 +23,8 @@ ring_status_t py_run_set_result(py_node_t *n, ring_id_t run, const char *result,
                                 ring_error_t *err);
 int32_t py_run_is_held(py_node_t *n, ring_id_t run);
 ring_status_t py_health(py_node_t *n, int is_readiness, ring_error_t *err);
+int32_t py_attach_loop(py_node_t *n);
+ring_status_t py_receive(py_node_t *n);
 int32_t py_is_host(py_node_t *n);
 int32_t py_is_cluster_replaced(py_node_t *n);
 int32_t py_format(py_node_t *n);

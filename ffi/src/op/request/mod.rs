@@ -107,7 +107,8 @@ pub(super) fn begin(
         }
         let (canceller, duty) = (Arc::new(call.canceller()), Duty::new(handle, id));
         let takers = queue.filter(|_| takes_streams);
-        handle.spawn(async move { on_response(duty, call.response().await, takers.as_ref()) });
+        let answered = async move { on_response(duty, call.response().await, takers.as_ref()) };
+        handle.start_errand(answered);
         opened.iter().for_each(|stream| stream.start());
         Ok(canceller)
     })

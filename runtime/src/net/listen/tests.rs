@@ -61,7 +61,7 @@ async fn numeric_addresses_are_used_as_given() {
 async fn a_member_listens_at_each_address_of_a_name() {
     let listeners = listen_at_name("localhost:0").await.unwrap();
     let port = listeners[0].local_addr().unwrap().port();
-    let mut entrance = Entrance::Tcp(listeners);
+    let (mut entrance, poller) = (Entrance::Tcp(listeners), crate::net::poller::Poller::for_test());
     for found in look_up("localhost:0").await.unwrap() {
         let at = SocketAddr::new(found.ip(), port);
         // A name may resolve to an IP version that the machine does not support.
@@ -69,7 +69,7 @@ async fn a_member_listens_at_each_address_of_a_name() {
             continue;
         }
         let connecting = tokio::net::TcpStream::connect(at);
-        let (accepted, connected) = tokio::join!(entrance.accept(), connecting);
+        let (accepted, connected) = tokio::join!(entrance.accept(Some(&poller)), connecting);
         assert_eq!(accepted.unwrap().1, connected.unwrap().local_addr().unwrap().to_string());
     }
 }

@@ -55,9 +55,9 @@ pub(super) enum Mode {
 impl Net {
     /// Connects to `target`, through the socket if that is this machine's shared member.
     pub(super) async fn connect(&self, target: &str, earlier: usize) -> io::Result<Socket> {
-        let options = &self.shared.options;
+        let (options, poller) = (&self.shared.options, self.poller.as_ref());
         if let Some(shortcut) = self.shared.host.as_ref().and_then(|host| host.shortcut(target)) {
-            let connected = Socket::connect(shortcut, 0, options).await;
+            let connected = Socket::connect(shortcut, 0, options, poller).await;
             let needs_socket = || {
                 let host = unix_path(shortcut).and_then(Path::parent).and_then(HostFile::read);
                 self.protection() == Protection::Plain && host.is_some_and(|it| !it.serves_plain())
@@ -69,7 +69,7 @@ impl Net {
         if self.shared.lacks_secret.load(Ordering::Relaxed) && unix_path(target).is_none() {
             return Err(io::Error::other(NEEDS_SECRET));
         }
-        Socket::connect(target, earlier, options).await
+        Socket::connect(target, earlier, options, poller).await
     }
 
     /// Decides whether a new connection is exempt from TLS.
@@ -102,7 +102,7 @@ impl Net {
             host.protection == expected && (expected.is_some() || !host.has_peers())
         };
         let path = is_expected().then(|| dir.join(SOCKET))?;
-        let connection = Connection::open(&path).await.ok()?;
+        let connection = Connection::open(&path, self.poller.as_ref()?).await.ok()?;
         if !leads_to_owner(&connection) || !is_expected() {
             return None;
         }

@@ -26,7 +26,8 @@ struct World {
 impl World {
     async fn new(options: Options) -> Self {
         let shared = Arc::new(Shared::detached(options));
-        let (net, gone) = Net::new(Arc::clone(&shared), Handle::current(), 3);
+        let (net, gone) =
+            Net::new(Arc::clone(&shared), Handle::current(), Some(Poller::for_test()), 3);
         let socket = small_socket();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let listener = socket.listen(1024).unwrap();

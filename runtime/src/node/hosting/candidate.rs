@@ -100,7 +100,10 @@ impl Candidate {
         let mut stops = Vec::new();
         while stops.is_empty() {
             match self.step().await {
-                Ok(until) => _ = self.mailbox.next(&mut stops, Some(until)).await,
+                Ok(until) => {
+                    self.mailbox.idle(Some(until)).await;
+                    self.mailbox.take_now(&mut stops);
+                }
                 Err(error) => return self.status().decide(Err(error)),
             }
         }

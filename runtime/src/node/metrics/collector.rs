@@ -16,6 +16,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::data_dir::{Directory, METRICS_SOCKET};
+use crate::net::poller::Poller;
 use crate::net::unix::{Connection, FileId, Listener};
 use crate::state::ledger::Ledger;
 use crate::state::tally::Tally;
@@ -26,6 +27,7 @@ use crate::sys::time::timeout;
 
 struct Collector {
     ledger: Arc<Ledger>,
+    poller: Arc<Poller>,
     /// The task must not delay the release of the lock.
     directory: Weak<Directory>,
     socket: Option<(Exclusive, Listener)>,
@@ -36,13 +38,14 @@ struct Collector {
 /// Binds the socket, and serves up to `clients_max` processes until the runtime ends.
 pub(in crate::node) fn start(
     executor: &Handle,
+    poller: Arc<Poller>,
     ledger: Arc<Ledger>,
     directory: &Arc<Directory>,
     clients_max: usize,
 ) {
     let (directory, places) = (Arc::downgrade(directory), Arc::new(Semaphore::new(clients_max)));
     let mut collector =
-        Collector { ledger, directory, socket: None, places, is_failure_logged: false };
+        Collector { ledger, poller, directory, socket: None, places, is_failure_logged: false };
     let _entered = executor.enter();
     collector.check_socket();
     executor.spawn(boxed(collector.run()));
@@ -61,7 +64,7 @@ impl Collector {
     /// Never completes after a failure, so that a pause follows.
     async fn accept(&self) -> Connection {
         if let Some((_, listener)) = &self.socket
-            && let Ok(connection) = listener.accept().await
+            && let Ok(connection) = listener.accept(&self.poller).await
         {
             return connection;
         }

@@ -121,7 +121,7 @@ impl Recovery<'_> {
         let appends = Arc::clone(self.appends);
         let write: Body = Box::new(move |shared| {
             Box::pin(async move {
-                if wal::run(Writer::new(files).with_marker(marker), &appends, &shared).await
+                if wal::run(Writer::new(files).with_marker(marker), appends, &shared).await
                     && shared.shutdown.is_sure()
                     && let Err(error) = clean_shutdown::mark(&root, &dir)
                 {
@@ -159,7 +159,7 @@ impl Recovery<'_> {
     {
         let tasks = Arc::clone(&self.base.tasks);
         Box::new(move |shared| {
-            Box::pin(async move { store::run(worker, &place, &tasks, &shared).await })
+            Box::pin(async move { store::run(worker, place, tasks, &shared).await })
         })
     }
 }

@@ -1,5 +1,6 @@
 //! What a node holds of its host: the runtime of its sockets, its ports and its data directory.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use crate::data_dir::Directory;
 use crate::error::open::OpenError;
 use crate::net::Port;
 use crate::net::listen::{Listeners, listen};
+use crate::net::poller::{Poller, StartCalls};
 use crate::state::Base;
 use crate::sys::fork::Exclusive;
 use crate::sys::task::boxed;
@@ -20,6 +22,8 @@ use crate::sys::world::{self, lane::Lane};
 pub(super) struct Resources {
     /// `None` on a simulated host, and after the shutdown.
     pub(super) sockets: Option<Runtime>,
+    /// The poller of the connections. It exists as long as `sockets`.
+    pub(super) poller: Option<Arc<Poller>>,
     /// Takes the place of `sockets` and of all threads on a simulated host.
     pub(super) lane: Option<Arc<Lane>>,
     /// The node's ports, released after the sockets are closed.
@@ -41,9 +45,9 @@ impl Resources {
         } else {
             let cores = std::thread::available_parallelism().map_or(1, usize::from);
             let sockets = runtime("ring-net", (cores / 2).clamp(1, 4), &base.logger)?;
-            let listeners = sockets.block_on(listen(&base.options))?;
-            resources.sockets = Some(sockets);
-            listeners
+            let sockets = resources.sockets.insert(sockets);
+            resources.poller = Some(start_poller(sockets, base).map_err(OpenError::System)?);
+            sockets.block_on(listen(&base.options))?
         };
         let datagrams = listeners.datagrams.iter().filter_map(|it| Port::of_datagrams(&it.0));
         resources.ports.extend(datagrams);
@@ -70,6 +74,7 @@ impl Resources {
 
     /// Closes the sockets, and then frees the ports and the directory.
     pub(super) fn release(&mut self) {
+        self.poller.take().into_iter().for_each(|poller| poller.stop());
         if let Some(sockets) = self.sockets.take() {
             if Handle::try_current().is_ok() {
                 sockets.shutdown_background();
@@ -90,6 +95,18 @@ impl Drop for Resources {
         }
         self.release();
     }
+}
+
+/// Only a client lends its sockets. Those of a member carry the calls of other programs, and every
+/// hop of their replication would wait for this one.
+fn start_poller(sockets: &Runtime, base: &Base) -> io::Result<Arc<Poller>> {
+    let (handle, logger) = (sockets.handle(), base.logger.clone());
+    if !base.options.client || base.options.transport.is_some() {
+        return Poller::start(handle, logger, None);
+    }
+    let inbox = Arc::clone(&base.inbox);
+    let start_calls: StartCalls = Box::new(move || inbox.start_held_calls());
+    Poller::start(handle, logger, Some(start_calls)).inspect(|it| base.inbox.lender.offer(it))
 }
 
 const SOCKETS_TIME: Duration = Duration::from_secs(1);

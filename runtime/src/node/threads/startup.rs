@@ -12,7 +12,7 @@ use tracing::field::display;
 
 use super::recovery::{Body, Prepared, Recovery};
 use super::resources::Resources;
-use super::{Threads, watch_core};
+use super::{Threads, server, watch_core};
 use crate::data_dir::host_file::HostFile;
 use crate::data_dir::{Directory, peers};
 use crate::error::open::OpenError;
@@ -162,7 +162,8 @@ fn start_logged(base: Base, startup: Startup) -> Result<Started, OpenError> {
     let is_alone = startup.starts_alone || conditions.is_some_and(|it| it.is_local);
     node.expect_former_peers(!is_alone && shared.options.has_fixed_address());
 
-    let (net, connections) = Net::new(Arc::clone(&shared), executor, members);
+    let (net, connections) =
+        Net::new(Arc::clone(&shared), executor, resources.poller.clone(), members);
     let mut threads = Threads::new(&shared, resources, (appends, tasks), connections);
     if let Some(listener) = startup.listener {
         threads.listen(Events::of(&shared.events), listener);
@@ -229,7 +230,8 @@ fn start_ledger(
     let (directory, executor) = resources.directory.as_ref().zip(resources.executor())?;
     options.metrics.as_ref().and(options.listen_address())?;
     let ledger = Arc::new(Ledger::new(Arc::clone(tally), inheritance).ok()?);
-    metrics::collector::start(&executor, Arc::clone(&ledger), directory, options.limits.clients);
+    let (poller, clients_max) = (resources.poller.clone()?, options.limits.clients);
+    metrics::collector::start(&executor, poller, Arc::clone(&ledger), directory, clients_max);
     Some(ledger)
 }
 
@@ -311,6 +313,11 @@ impl Threads {
         }
         self.begin("ring-store", store(Arc::clone(&shared)))?;
         self.begin("ring-core", Box::pin(engine.run()))?;
+        let is_served = !shared.options.client && shared.options.transport.is_none();
+        if let Some(poller) = self.resources.poller.clone().filter(|_| is_served) {
+            let shared = Arc::clone(&shared);
+            self.begin("ring-serve", Box::pin(async move { server::run(&shared, &poller) }))?;
+        }
         let executor = net.tasks.clone();
         self.net = Arc::downgrade(&net);
         self.listening = entrance.map(|it| executor.spawn(boxed(net.listen(it))).abort_handle());

@@ -4,9 +4,11 @@ use std::fs::{self, File};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::path::{Path, PathBuf};
 
+use mio::unix::SourceFd;
+use mio::{Interest, Registry, Token};
 use rustix::net::sockopt::set_socket_reuseaddr;
 use rustix::net::{
     AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
@@ -16,6 +18,7 @@ use rustix::time::ClockId;
 
 use super::link::DirectoryLink;
 pub(crate) use super::owners::{listener_owner, may_be_unmapped, peer_owner};
+pub(crate) use super::timerfd::Alarm;
 use super::{Memory, SLICES_MAX};
 
 /// A monotonic clock that keeps running while the machine sleeps.
@@ -129,6 +132,13 @@ pub(crate) fn receive_with_file(
         if let RecvAncillaryMessage::ScmRights(mut files) = message { files.next() } else { None }
     });
     Ok((received.bytes, file))
+}
+
+/// Makes a set of descriptors report that the set `inner` has events, or not. A set is never
+/// writable. Removing it instead would be slow, because adding it visits all of its sockets.
+pub(crate) fn set_gate(outer: &Registry, inner: RawFd, is_open: bool) -> io::Result<()> {
+    let interest = if is_open { Interest::READABLE } else { Interest::WRITABLE };
+    outer.reregister(&mut SourceFd(&inner), Token(0), interest)
 }
 
 /// Limits the number of unsent bytes in a TCP socket's buffer.

@@ -7,6 +7,7 @@
 //! socket buffer, and the ports of a closed node stay taken while a forked child holds the node's
 //! sockets. The owner of a TCP connection is unknown, so every user of the machine is admitted.
 //! No file is passed over a socket, so the processes of a shared member have no read cache.
+//! Each loan of the sockets wakes the standby, to set its timer.
 
 mod link;
 #[cfg(target_os = "linux")]
@@ -21,6 +22,8 @@ mod proc_net;
 mod sock_diag;
 #[cfg(target_os = "linux")]
 mod socket_table;
+#[cfg(target_os = "linux")]
+mod timerfd;
 
 #[cfg(target_os = "linux")]
 pub(crate) use linux::*;

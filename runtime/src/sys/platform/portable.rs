@@ -5,10 +5,15 @@
 use std::fs::File;
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd, RawFd};
 use std::path::Path;
+use std::time::Duration;
 
+use mio::unix::SourceFd;
+use mio::{Interest, Registry, Token};
 use rustix::time::ClockId;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
 
 #[cfg(target_vendor = "apple")]
 pub(crate) use apple::{file_system, memory};
@@ -18,6 +23,42 @@ pub(crate) type DirectoryAlias = super::link::DirectoryLink;
 
 /// Unlike the standard library's clock, this one keeps running while a Mac sleeps.
 pub(crate) const CLOCK: ClockId = ClockId::Monotonic;
+
+/// A timer that any thread can set.
+pub(crate) struct Alarm(watch::Sender<Option<Instant>>);
+
+impl Alarm {
+    pub(crate) fn new() -> io::Result<Self> {
+        Ok(Self(watch::Sender::new(None)))
+    }
+
+    pub(crate) fn set(&self, after: Option<Duration>) {
+        self.0.send_if_modified(|due| {
+            *due = after.map(|after| Instant::now() + after);
+            due.is_some()
+        });
+    }
+
+    pub(crate) async fn rung(&self) {
+        let mut setting = self.0.subscribe();
+        let is_due = |due: &mut Instant| *due <= Instant::now();
+        while !self.0.send_if_modified(|due| due.take_if(is_due).is_some()) {
+            let due = *setting.borrow_and_update();
+            match due {
+                Some(due) => drop(timeout_at(due, setting.changed()).await),
+                None => drop(setting.changed().await),
+            }
+        }
+    }
+}
+
+pub(crate) fn set_gate(outer: &Registry, inner: RawFd, is_open: bool) -> io::Result<()> {
+    if is_open {
+        outer.register(&mut SourceFd(&inner), Token(0), Interest::READABLE)
+    } else {
+        outer.deregister(&mut SourceFd(&inner))
+    }
+}
 
 pub(crate) fn set_direct(_: &File, _: bool) -> io::Result<()> {
     Err(ErrorKind::Unsupported.into())
@@ -116,6 +157,19 @@ mod tests {
         File::create(path.join("file")).unwrap();
         drop(alias);
         assert!(dir.path().join("file").exists() && path.symlink_metadata().is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_alarm_rings_once_for_its_last_setting() {
+        let (alarm, began, second) =
+            (Alarm::new().unwrap(), Instant::now(), Duration::from_secs(1));
+        alarm.set(Some(second));
+        tokio::join!(biased; alarm.rung(), async { alarm.set(Some(2 * second)) });
+        assert_eq!(began.elapsed(), 2 * second);
+        assert!(tokio::time::timeout(9 * second, alarm.rung()).await.is_err());
+        alarm.set(Some(second));
+        alarm.set(None);
+        assert!(tokio::time::timeout(9 * second, alarm.rung()).await.is_err());
     }
 
     #[test]

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import os
 import struct
 import weakref
 from asyncio import AbstractEventLoop, Future, get_running_loop
@@ -203,6 +204,7 @@ class Core:
         self.tasks: set[asyncio.Task[None]] = set()
         self.tags = itertools.count(FIRST_TAG, 2)
         self._events = Events(BATCH)
+        self._replies = -1
         loop.add_reader(self.fd, self.drain)
 
     @property
@@ -228,6 +230,16 @@ class Core:
             raise
         if status:
             raise error_of(status, text)
+
+    def attach_loop(self) -> None:
+        """Makes the event loop read the replies to its calls, if the node permits that."""
+        self._replies = lib.py_attach_loop(self.node)
+        if self._replies >= 0:
+            self._loop.add_reader(self._replies, self._receive)
+
+    def _receive(self) -> None:
+        lib.py_receive(self.node)
+        self.drain()
 
     async def _cancel_open(self, opened: Future[Answer]) -> Answer:
         """Cancels an open, which may have succeeded already, and waits until it is undone."""
@@ -400,7 +412,11 @@ class Core:
             self.connections.close()
         if self.loop is not None and not self.loop.is_closed():
             self.loop.remove_reader(self.fd)
+            if self._replies >= 0:
+                self.loop.remove_reader(self._replies)
             self.lose_leases()
+        if self._replies >= 0 and self.loop is not None:
+            os.close(self._replies)
         self.leases.clear()  # they refer to the node
         lib.ring_cq_free(queue)
         futures, self.futures = self.futures, {}

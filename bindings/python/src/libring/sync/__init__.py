@@ -92,12 +92,8 @@ def open(**options: Unpack[Options]) -> Node:
     """Opens a node, and waits until it is up. The options are those of `libring.open()`."""
     if process := simulated_process():
         process.require_thread("libring.sync needs real threads")
-    opening = libring.open(**options)
-
-    async def wait() -> libring.Node:
-        return await opening
-
-    return Node(background.run(wait()))
+    # The blocking callers read their own replies, so the background loop must not.
+    return Node(background.run(libring.open(**options)._open(attaches_loop=False)))
 
 
 class Node(Topics, Queues):

@@ -1,7 +1,7 @@
 """Blocking calls for threads without an event loop.
 
-Threads wait on descriptors, never inside the library, so signals are handled promptly and Ctrl-C
-interrupts every wait.
+A thread waits inside the library for at most `FIRST_WAIT`, and reads its own reply there. Then it
+waits on a descriptor, so signals are handled promptly and Ctrl-C interrupts every wait.
 """
 
 from __future__ import annotations
@@ -62,6 +62,8 @@ class Turn:
     def wait(self) -> Answer:
         """Waits for the operation to complete."""
         events = self._events
+        if not (green_library() or simulated_process()):
+            lib.ring_cq_wait(self.queue, FIRST_WAIT)
         while (count := lib.ring_cq_drain(self.queue, events.array, 1)) != 1:
             if count == lib.RING_FORKED:  # a child inherits green threads
                 raise error_of(count, FORKED)
@@ -302,3 +304,4 @@ background: Final = Background()
 reset_after_fork(background.reset)
 
 THREADS: Final = 64
+FIRST_WAIT: Final = 10_000_000  # nanoseconds; longer than a loan of the sockets
