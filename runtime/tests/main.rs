@@ -33,6 +33,7 @@ mod operator;
 mod outage;
 mod read_cache;
 mod readers;
+mod receiving;
 mod requests;
 mod reshard;
 mod ring;

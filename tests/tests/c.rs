@@ -63,6 +63,7 @@ programs! {
     opening: ["DIR", "ADDRESS"], valgrind: true;
     panic: [], valgrind: true;
     queue: [], valgrind: false;
+    receiving: ["ADDRESS"], valgrind: true;
     requests: [], valgrind: true;
     sans: ["1", "2", "3", "4", "5"], valgrind: false;
     sans_calls: [], valgrind: false;

@@ -98,7 +98,8 @@ pub unsafe extern "C" fn ring_cq_fd(cq: *const ring_cq_t) -> i32 {
     guard::run_or(|fault| fault.code, || Ok(unsafe { queue(cq)? }.fd()))
 }
 
-/// Waits up to `timeout_ns` for events (negative: indefinitely; 0: only checks).
+/// Waits up to `timeout_ns` for events (negative: indefinitely; 0: only checks). Meanwhile it may
+/// read a client's replies, and so call the `wake` of any queue of that node.
 /// Ownership: none.
 /// Threads: any, but not in callbacks; blocks. ring_cq_wakeup() and ring_cq_free() end the wait.
 /// Returns: RING_OK, RING_TIMEOUT, RING_AGAIN (woken), RING_CLOSED, RING_INVALID, RING_FORKED,

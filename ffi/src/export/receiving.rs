@@ -17,8 +17,8 @@ use crate::node::system;
 /// Ownership: the caller closes the descriptor, at the latest when the node has closed.
 /// Threads: that of the event loop, not in callbacks; does not block.
 /// Returns: the descriptor, or a negative code, after which the node's threads read as before:
-/// RING_UNSUPPORTED (a member that is not shared, a custom transport, or a simulation), RING_IO (out
-/// of file descriptors), RING_CLOSED (the node is not up), RING_INVALID, RING_FORKED, RING_MISUSE.
+/// RING_UNSUPPORTED (a member that is not shared, a custom transport, or a simulation), RING_IO
+/// (out of descriptors), RING_CLOSED (the node is not up), RING_INVALID, RING_FORKED, RING_MISUSE.
 // SAFETY: the prefix `ring_` keeps the symbol unique.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_node_attach_loop(n: *mut ring_node_t) -> i32 {

@@ -98,7 +98,7 @@ pub(crate) struct Queue {
     incoming: Mutex<Incoming>,
     /// Notifies waiting threads.
     changed: Condvar,
-    /// Whether the host has waited since the last loan, and so will probably wait again.
+    /// Whether a wait has ended since the last loan, so that another will probably follow.
     expects_wait: AtomicBool,
     /// The buffer of the draining thread. If this mutex is already locked, another thread is
     /// draining, and the second drain is refused.
@@ -263,7 +263,7 @@ impl Queue {
     /// Blocks until the queue has events.
     pub(crate) fn wait(&self, timeout: Option<Duration>) -> Result<(), Fault> {
         let until = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-        self.expects_wait.store(timeout != Some(Duration::ZERO), Ordering::Relaxed);
+        self.expects_wait.store(false, Ordering::Relaxed);
         let mut incoming = self.lock();
         incoming.waiting += 1;
         let result = loop {
@@ -299,6 +299,8 @@ impl Queue {
             }
         };
         incoming.waiting -= 1;
+        let is_blocking = timeout != Some(Duration::ZERO);
+        self.expects_wait.store(is_blocking && incoming.waiting == 0, Ordering::Relaxed);
         result
     }
 

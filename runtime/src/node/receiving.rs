@@ -96,7 +96,7 @@ impl Loan {
     ) {
         let Some((inbox, poller)) = self.lender() else { return };
         let (id, waker) = (self.id, poller.interrupter());
-        while poller.wait_here(until, || is_done(&waker) || !poller.is_lent(id)) {
+        while poller.wait_here(until, || is_done(&waker) || !poller.begin_wait(id)) {
             poller.read_here();
             self.has_read = true;
             inbox.work_here(Runner::Borrower);
@@ -115,7 +115,7 @@ impl Loan {
 impl Drop for Loan {
     fn drop(&mut self) {
         if let Some((_, poller)) = self.lender() {
-            poller.give_back(self.id, self.has_read);
+            poller.release(self.id, self.has_read);
         }
     }
 }

@@ -3,10 +3,10 @@
 //! Each job has its own thread. A *guest*, which is the thread `ring-serve`, may do the job's
 //! queued tasks instead of waking that thread.
 //!
-//! 1. One thread at a time has the desk, and only that thread takes tasks, so they keep their order.
+//! 1. One thread at a time has the desk, and only that thread takes tasks, so they stay in order.
 //! 2. A guest never waits for the desk. It wakes the job's thread if the desk is taken.
-//! 3. The job's thread keeps the deadlines, and ends the job. A guest wakes it if a deadline has
-//!    moved earlier, or the job is over.
+//! 3. The job's thread does the upkeep, which must not delay a guest's reply, and ends the job. A
+//!    guest wakes it if upkeep is due earlier than it expects, or the job is over.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock, Weak};
@@ -28,7 +28,10 @@ pub(crate) trait Job: Send + 'static {
     fn is_awaited(task: &Self::Task) -> bool;
 
     /// Does the work that is due without a task. Returns when more will be due.
-    fn keep_up(&mut self, runner: Runner) -> Option<Instant>;
+    fn keep_up(&mut self) -> Option<Instant>;
+
+    /// When the upkeep that [`Job::work`] has caused is due. It does not touch the disk.
+    fn upkeep_due(&self) -> Option<Instant>;
 
     /// Does the tasks, of which there may be none, and passes their results to core.
     fn work(&mut self, tasks: &mut Vec<Self::Task>, runner: Runner) -> Result<(), Stop>;
@@ -63,8 +66,9 @@ pub(crate) struct Entrance(OnceLock<Weak<dyn Visited>>);
 pub(crate) trait Visited: Send + Sync {
     /// The queued tasks, if there are any.
     fn backlog(&self) -> Option<Backlog>;
-    /// Does the queued tasks, and only queues their results.
-    fn visit(&self);
+    /// Does the queued tasks, and only queues their results. Returns false if it has left them to
+    /// the job's thread.
+    fn visit(&self) -> bool;
     /// Leaves the queued tasks to the job's thread.
     fn wake(&self);
 }
@@ -116,7 +120,7 @@ impl<J: Job> Desk<J> {
     async fn attend(&self) -> Result<(), Stop> {
         loop {
             let until = self.step(|state| {
-                state.alarm = state.job.keep_up(Runner::Other);
+                state.alarm = state.job.keep_up();
                 Ok(state.alarm)
             })?;
             self.tasks.idle(until).await;
@@ -152,27 +156,29 @@ impl<J: Job> Visited for Desk<J> {
         })
     }
 
-    fn visit(&self) {
-        let Some(mut state) = self.state.try_lock() else { return self.wake() };
-        let Some(state) = state.as_mut().filter(|it| it.stop.is_none() && it.taken.is_empty())
-        else {
-            return self.wake();
+    fn visit(&self) -> bool {
+        let mut state = self.state.try_lock();
+        let state = state.as_mut().and_then(|state| state.as_mut());
+        let Some(state) = state.filter(|it| it.stop.is_none() && it.taken.is_empty()) else {
+            self.wake();
+            return false;
         };
         if !matches!(self.tasks.take_now(&mut state.taken), Taken::Items(_)) {
-            return;
+            return false;
         }
         let worked = guarded(|| {
             state.job.work(&mut state.taken, Runner::Server)?;
-            Ok(state.job.keep_up(Runner::Server))
+            Ok(state.job.upkeep_due())
         });
         match worked {
             Ok(Some(due)) if state.alarm.is_none_or(|alarm| due + SLACK < alarm) => {
                 state.alarm = Some(due);
             }
-            Ok(_) => return,
+            Ok(_) => return true,
             Err(stop) => state.stop = Some(stop),
         }
         self.tasks.nudge();
+        true
     }
 
     fn wake(&self) {
@@ -207,7 +213,11 @@ mod tests {
             true
         }
 
-        fn keep_up(&mut self, _: Runner) -> Option<Instant> {
+        fn keep_up(&mut self) -> Option<Instant> {
+            None
+        }
+
+        fn upkeep_due(&self) -> Option<Instant> {
             None
         }
 

@@ -18,9 +18,9 @@
 //!    therefore does the work, and connection tasks keep reading.
 //! 4. *The core thread runs the timers.* It is woken when another thread's turn moves a deadline
 //!    earlier. It also handles shutdown, halts and panics, which no other thread handles.
-//! 5. *No other lock* is held by the thread that runs core, except that of a desk, and only the core
-//!    thread blocks on the core lock. Code called from a turn may therefore do anything, including
-//!    queuing an item.
+//! 5. *No other lock* is held by the thread that runs core, except that of a desk, and only the
+//!    core thread blocks on the core lock. Code called from a turn may therefore do anything,
+//!    including queuing an item.
 //!
 //! Core stalls while the holder of the core lock is descheduled, whichever thread that is.
 

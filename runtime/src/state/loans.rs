@@ -50,12 +50,15 @@ impl Lender {
     pub(super) fn on_call(&self, is_alone: bool) -> bool {
         let Some(poller) = self.poller() else { return false };
         match INTENT.get() {
-            Intent::Waits(lender) if is_alone && std::ptr::eq(lender, self) => {
-                poller.lend_to_thread().into_iter().for_each(|it| INTENT.set(Intent::Borrowed(it)));
-            }
             Intent::None if poller.is_loop_here() && is_alone => poller.lend_to_loop(),
             Intent::None if poller.is_loop_here() => return poller.hold_call(),
-            Intent::None | Intent::Waits(_) | Intent::Borrowed(_) => {}
+            Intent::None => _ = poller.on_call(false),
+            Intent::Waits(lender) => {
+                if let Some(loan) = poller.on_call(is_alone && std::ptr::eq(lender, self)) {
+                    INTENT.set(Intent::Borrowed(loan));
+                }
+            }
+            Intent::Borrowed(_) => {}
         }
         false
     }

@@ -1,4 +1,5 @@
-//! The on-disk store (an LSM tree) and the store thread.
+//! The on-disk store (an LSM tree) and the store thread. Under light load, another thread may run
+//! its tasks in its place ([`crate::state::desk`]).
 //!
 //! Recent writes go to the memtable, an ordered map ([`ring_core::store::Map`]). When the memtable
 //! is large or a sync is requested, the memtable is frozen between two batches. The flush thread
@@ -136,7 +137,12 @@ impl<S: Upkept<Snapshot: Send> + Send + 'static> Job for StoreJob<S> {
         !matches!(task, StoreTask::Apply { answers: false, .. })
     }
 
-    fn keep_up(&mut self, _: Runner) -> Option<Instant> {
+    /// The store's upkeep is part of its work.
+    fn keep_up(&mut self) -> Option<Instant> {
+        self.upkeep_due()
+    }
+
+    fn upkeep_due(&self) -> Option<Instant> {
         let tidy_at = self.worker.has_garbage().then(|| time::now() + TIDY_PAUSE);
         tidy_at.or(self.upkeep.as_ref().and_then(Upkeep::deadline))
     }

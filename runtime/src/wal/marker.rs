@@ -49,7 +49,11 @@ impl Marker {
         {
             self.schedule.note(now, mark);
         }
-        self.schedule.deadline().map(|due| time::now() + due.since(now))
+        self.deadline(clock)
+    }
+
+    pub(super) fn deadline(&self, clock: &Clock) -> Option<Instant> {
+        self.schedule.deadline().map(|due| time::now() + due.since(clock.instant()))
     }
 
     /// Writes the last mark, and waits for it.

@@ -1,4 +1,5 @@
 //! The WAL thread, which writes the batches produced by core and reports when they are durable.
+//! Under light load, another thread may write them in its place ([`crate::state::desk`]).
 //!
 //! All queued batches are written together and made durable by one sync (group commit); the next
 //! batches accumulate during that sync. A batch that opens a segment waits until the previous
@@ -78,6 +79,7 @@ pub(crate) async fn run(
         keep_until: None,
         gauge: Gauge::default(),
         presence: Presence::default(),
+        has_discarded: false,
     };
     shared.desks.log.run(job, tasks).await
 }
@@ -89,6 +91,8 @@ struct WalJob<D: Disk> {
     keep_until: Option<Instant>,
     gauge: Gauge,
     presence: Presence,
+    /// Whether segments were removed since the last upkeep, which frees their space.
+    has_discarded: bool,
 }
 
 impl<D: Disk> WalJob<D> {
@@ -105,10 +109,11 @@ impl<D: Disk + 'static> Job for WalJob<D> {
         matches!(task, WalTask::Append(_))
     }
 
-    fn keep_up(&mut self, runner: Runner) -> Option<Instant> {
-        let Self { writer, shared, keep_until, gauge, presence } = self;
+    fn keep_up(&mut self) -> Option<Instant> {
+        let Self { writer, shared, keep_until, gauge, presence, has_discarded } = self;
+        *has_discarded = false;
         if let Some(disk) = gauge.read(|| writer.disk.space()) {
-            shared.inbox.put_result(Item::Disk(disk), runner);
+            shared.inbox.put_result(Item::Disk(disk), Runner::Other);
         }
         if presence.is_due() {
             presence.check(shared, || writer.find_lost());
@@ -119,8 +124,15 @@ impl<D: Disk + 'static> Job for WalJob<D> {
         deadlines.into_iter().flatten().min()
     }
 
+    fn upkeep_due(&self) -> Option<Instant> {
+        let now = (self.has_discarded || self.gauge.is_due()).then(time::now);
+        let mark_at = self.writer.marker.as_ref().and_then(|it| it.deadline(&self.shared.clock));
+        [now, self.keep_until, mark_at].into_iter().flatten().min()
+    }
+
     fn work(&mut self, tasks: &mut Vec<WalTask>, runner: Runner) -> Result<(), Stop> {
         self.check_unsealed()?;
+        self.has_discarded |= tasks.iter().any(|task| matches!(task, WalTask::Discard { .. }));
         let Self { writer, shared, keep_until, .. } = self;
         let began = shared.clock.instant();
         if let Some(upto) = writer.work_off(tasks).map_err(Stop::Failed)? {

@@ -25,17 +25,22 @@ impl Gauge {
         self.last.map(|(at, is_short)| at + IDLE_INTERVAL / if is_short { 5 } else { 1 })
     }
 
+    /// Whether a write calls for a measurement.
+    pub(super) fn is_due(&self) -> bool {
+        self.last.is_some_and(|(at, is_short)| {
+            time::now() >= at + BUSY_INTERVAL / if is_short { 10 } else { 1 }
+        })
+    }
+
     /// Measures, unless the last measurement is recent.
     pub(super) fn read(
         &mut self,
         measure: impl FnOnce() -> Option<DiskSpace>,
     ) -> Option<DiskSpace> {
-        let now = time::now();
-        let next =
-            self.last.map(|(at, is_short)| at + BUSY_INTERVAL / if is_short { 10 } else { 1 });
-        if next.is_some_and(|next| now < next) {
+        if self.last.is_some() && !self.is_due() {
             return None;
         }
+        let now = time::now();
         let disk = measure();
         self.last = disk.map(|disk| (now, is_short(disk)));
         disk

@@ -3,8 +3,8 @@
 //! A request takes these steps, each at most once:
 //!
 //! 1. The runtime passes it to [`Route::hand_out`], in arrival order. A [`Session`] keeps the
-//!    request's content until the host drains its event, and a *task* awaits the response. That is a
-//!    future without an executor, which runs on the thread that wakes it.
+//!    request's content until the host drains its event, and a *task* awaits the response. That is
+//!    a future without an executor, which runs on the thread that wakes it.
 //! 2. Each handler has a fixed number of *places* in its completion queue. The request waits in the
 //!    queue's [`Line`](crate::queue::line::Line) for a free place, and then becomes an event. The
 //!    event keeps its place until it leaves the queue, even if the request ends earlier. Core

@@ -11,7 +11,11 @@
 //!    after a read, or else the standby is called, so no message waits for longer than one loan.
 //! 3. *No call is forgotten.* A call is held only during a loan to the event loop, whose bell has
 //!    then rung. Whatever ends that loan starts the call.
-//! 4. *No thread waits in vain.* A thread that loses its loan is interrupted.
+//! 4. *No thread waits in vain.* A thread that loses its loan during its wait is interrupted.
+//!
+//! Two rules keep a program that does not read from waiting for the alarm again and again. A thread
+//! loses its loan if another call is made before it waits. An event loop that has missed the alarm
+//! gets no loan until it reads again.
 
 /// The system's side of a duty.
 pub(super) trait Signals {
@@ -35,6 +39,8 @@ pub(super) struct Duty<S> {
     reader: Reader,
     /// The number of loans to threads so far.
     loans: u64,
+    /// Whether the event loop has missed an alarm, and has not read since.
+    is_loop_away: bool,
     pub(super) signals: S,
 }
 
@@ -43,8 +49,11 @@ enum Reader {
     Standby,
     /// A member's thread `ring-serve`, while it does not wait for the disk.
     Server,
-    /// A thread of the program that waits for its call.
-    Thread(LoanId),
+    /// A thread of the program that has made a call, and waits for it or is about to.
+    Thread {
+        loan: LoanId,
+        is_waiting: bool,
+    },
     /// The program's event loop.
     Loop {
         holds_calls: bool,
@@ -60,7 +69,7 @@ pub(crate) struct LoanId(u64);
 impl<S: Signals> Duty<S> {
     /// The standby's gate must be open.
     pub(super) fn new(signals: S) -> Self {
-        Self { reader: Reader::Standby, loans: 0, signals }
+        Self { reader: Reader::Standby, loans: 0, is_loop_away: false, signals }
     }
 
     /// Passes the duty between the standby and the server.
@@ -70,22 +79,32 @@ impl<S: Signals> Duty<S> {
         }
     }
 
-    /// Lends the sockets to a thread that is about to wait, unless they are lent already.
-    pub(super) fn lend_to_thread(&mut self) -> Option<LoanId> {
-        (self.reader == Reader::Standby).then(|| {
+    /// Notes a call of a thread other than the event loop. If the thread `will_wait` for it, this
+    /// lends it the sockets, unless they are lent already.
+    pub(super) fn on_call(&mut self, will_wait: bool) -> Option<LoanId> {
+        if let Reader::Thread { loan, is_waiting: false } = self.reader {
+            self.release(loan, false);
+        } else if will_wait && self.reader == Reader::Standby {
             self.loans += 1;
-            self.pass(Reader::Thread(LoanId(self.loans)));
-            LoanId(self.loans)
-        })
+            let loan = LoanId(self.loans);
+            self.pass(Reader::Thread { loan, is_waiting: false });
+            return Some(loan);
+        }
+        None
     }
 
-    pub(super) fn is_lent(&self, loan: LoanId) -> bool {
-        self.reader == Reader::Thread(loan)
+    /// A thread is about to wait for its gate. Returns false if its loan has ended.
+    pub(super) fn begin_wait(&mut self, loan: LoanId) -> bool {
+        let is_lent = self.is_lent(loan);
+        if is_lent {
+            self.reader = Reader::Thread { loan, is_waiting: true };
+        }
+        is_lent
     }
 
     /// Ends a thread's loan. The open gate does not suffice for a thread that has not read, because
     /// the next loan may close it before the standby runs.
-    pub(super) fn give_back(&mut self, loan: LoanId, has_read: bool) {
+    pub(super) fn release(&mut self, loan: LoanId, has_read: bool) {
         if self.is_lent(loan) {
             self.pass(Reader::Standby);
             if !has_read {
@@ -96,7 +115,7 @@ impl<S: Signals> Duty<S> {
 
     /// Lends the sockets to the event loop, unless they are lent already.
     pub(super) fn lend_to_loop(&mut self) {
-        if self.reader == Reader::Standby {
+        if self.reader == Reader::Standby && !self.is_loop_away {
             self.pass(Reader::Loop { holds_calls: false });
         }
     }
@@ -115,19 +134,24 @@ impl<S: Signals> Duty<S> {
     /// The event loop has read, and starts the held calls next. It keeps the sockets only for the
     /// replies to those.
     pub(super) fn on_loop_read(&mut self) {
+        self.is_loop_away = false;
         match self.reader {
             Reader::Loop { holds_calls: true } => {
                 self.reader = Reader::Loop { holds_calls: false };
                 self.signals.set_alarm(true);
             }
             Reader::Loop { holds_calls: false } => self.pass(Reader::Standby),
-            Reader::Standby | Reader::Server | Reader::Thread(_) | Reader::Nobody => {}
+            Reader::Standby | Reader::Server | Reader::Thread { .. } | Reader::Nobody => {}
         }
     }
 
     /// Ends any loan. The standby reads next, and starts the held calls. An alarm may belong to an
     /// earlier loan, and then only shortens this one.
     pub(super) fn on_alarm(&mut self) {
+        if matches!(self.reader, Reader::Loop { .. }) {
+            self.is_loop_away = true;
+            self.signals.ring_loop();
+        }
         if self.reader.is_program() {
             self.take_away(Reader::Standby);
         }
@@ -137,8 +161,12 @@ impl<S: Signals> Duty<S> {
         self.take_away(Reader::Nobody);
     }
 
+    fn is_lent(&self, asked: LoanId) -> bool {
+        matches!(self.reader, Reader::Thread { loan, .. } if loan == asked)
+    }
+
     fn take_away(&mut self, next: Reader) {
-        if matches!(self.reader, Reader::Thread(_)) {
+        if matches!(self.reader, Reader::Thread { is_waiting: true, .. }) {
             self.signals.interrupt_thread();
         }
         self.pass(next);
@@ -161,7 +189,7 @@ impl<S: Signals> Duty<S> {
 
 impl Reader {
     fn is_program(self) -> bool {
-        matches!(self, Self::Thread(_) | Self::Loop { .. })
+        matches!(self, Self::Thread { .. } | Self::Loop { .. })
     }
 }
 

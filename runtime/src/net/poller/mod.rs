@@ -5,9 +5,9 @@
 //!
 //! | reader | when |
 //! |---|---|
-//! | a thread or the event loop of the program | on a client, for a *loan* after it has begun a call |
-//! | the *server*, `ring-serve` | on a member under light load, except while it waits for the disk |
-//! | the *standby*, a task on `ring-net` | otherwise. It never waits for the disk or the program |
+//! | the program's thread or event loop | on a client, for a *loan* after it has begun a call |
+//! | the *server*, `ring-serve` | on a lightly loaded member, except during its disk operations |
+//! | the *standby*, a task on `ring-net` | otherwise. It runs no disk job, and no program's code |
 //!
 //! The standby wakes the tasks of the connections, which run on all threads of `ring-net`. The
 //! other readers poll those tasks themselves ([`crate::sys::errand`]), and then run a turn.
@@ -118,7 +118,9 @@ impl Poller {
     /// Runs the readers of the connections that have input on this thread. They only queue their
     /// messages, so the caller must run a turn next.
     pub(crate) fn read_here(&self) {
-        if let Some(runtime) = &*self.runtime.read() {
+        if !can_enter_runtime() {
+            self.dispatch(Waker::wake);
+        } else if let Some(runtime) = &*self.runtime.read() {
             let _entered = runtime.enter();
             self.logger.run(|| self.dispatch(errand::wake_here));
         }
@@ -148,18 +150,19 @@ impl Poller {
         self.duty.lock().set_serving(is_serving);
     }
 
-    /// See [`Duty::lend_to_thread`].
-    pub(crate) fn lend_to_thread(&self) -> Option<LoanId> {
-        self.duty.lock().lend_to_thread()
+    /// See [`Duty::on_call`].
+    pub(crate) fn on_call(&self, will_wait: bool) -> Option<LoanId> {
+        self.duty.lock().on_call(will_wait)
     }
 
-    pub(crate) fn is_lent(&self, loan: LoanId) -> bool {
-        self.duty.lock().is_lent(loan)
+    /// See [`Duty::begin_wait`].
+    pub(crate) fn begin_wait(&self, loan: LoanId) -> bool {
+        self.duty.lock().begin_wait(loan)
     }
 
-    /// See [`Duty::give_back`].
-    pub(crate) fn give_back(&self, loan: LoanId, has_read: bool) {
-        self.duty.lock().give_back(loan, has_read);
+    /// See [`Duty::release`].
+    pub(crate) fn release(&self, loan: LoanId, has_read: bool) {
+        self.duty.lock().release(loan, has_read);
     }
 
     /// Makes this thread the event loop. Returns a descriptor that is readable when the loop must
@@ -281,12 +284,17 @@ impl Standby {
     }
 }
 
-/// Runs `drain`, after which a gate is no longer readable, and makes tokio wait for its next report.
+/// Runs `drain`, after which a gate is not readable, and makes tokio wait for its next report.
 pub(crate) fn consume(gate: &pipe::Receiver, drain: impl FnOnce()) {
     let _: io::Result<()> = gate.try_io(|| {
         drain();
         Err(io::ErrorKind::WouldBlock.into())
     });
+}
+
+/// False on a thread that is exiting, as in a handler of `atexit`.
+fn can_enter_runtime() -> bool {
+    !Handle::try_current().is_err_and(|error| error.is_thread_local_destroyed())
 }
 
 /// A number other than 0 that no other running thread has.

@@ -28,8 +28,9 @@ pub(crate) struct Polled<S: AsRawFd> {
     readiness: Arc<Mutex<Readiness>>,
     /// Whether the last write has found too little room.
     is_blocked: bool,
-    /// The length of the last read, or `None` before the first.
-    last_read: Option<usize>,
+    /// The room for the next read. It is zeroed first, so it follows the size of the input.
+    window: usize,
+    has_read: bool,
 }
 
 /// What the poller has reported. It reports only changes.
@@ -37,7 +38,7 @@ pub(crate) struct Polled<S: AsRawFd> {
 pub(super) struct Readiness {
     /// Cleared before a read, so that a report during the read is kept.
     may_have_input: bool,
-    /// The end of the input, or an error, may follow other bytes without a further report.
+    /// The end of the input may follow other bytes without a further report.
     has_ended: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -46,8 +47,8 @@ pub(super) struct Readiness {
 impl Readiness {
     /// Returns the tasks to wake.
     pub(super) fn on_event(&mut self, event: &Event) -> impl Iterator<Item = Waker> + use<> {
-        self.has_ended |= event.is_read_closed() || event.is_error();
-        self.may_have_input |= event.is_readable();
+        self.has_ended |= event.is_read_closed();
+        self.may_have_input |= event.is_readable() || event.is_error();
         let has_input = self.may_have_input || self.has_ended;
         let has_room = event.is_writable() || event.is_write_closed() || event.is_error();
         self.reader.take_if(|_| has_input).into_iter().chain(self.writer.take_if(|_| has_room))
@@ -61,7 +62,15 @@ impl<S: AsFd + AsRawFd> Polled<S> {
         let readiness = Arc::new(Mutex::new(readiness));
         let token = poller.add(&socket, Arc::clone(&readiness))?;
         let poller = Arc::clone(poller);
-        Ok(Self { socket, poller, token, readiness, is_blocked: false, last_read: None })
+        Ok(Self {
+            socket,
+            poller,
+            token,
+            readiness,
+            is_blocked: false,
+            window: WINDOW_MIN,
+            has_read: false,
+        })
     }
 
     pub(crate) fn socket(&self) -> &S {
@@ -75,9 +84,7 @@ impl<S: AsFd + AsRawFd> Polled<S> {
         buffer: &mut ReadBuf<'_>,
         mut read: impl FnMut(BorrowedFd<'_>, &mut [u8]) -> io::Result<usize>,
     ) -> Poll<io::Result<()>> {
-        // The room of a read is zeroed first, so it should not exceed the input by much.
-        let wanted = self.last_read.unwrap_or(0).saturating_mul(4).max(READ_BYTES_MIN);
-        let room = buffer.remaining().min(wanted);
+        let room = buffer.remaining().min(self.window);
         let len = ready!(errand::poll_read(cx, |cx| {
             loop {
                 ready!(self.poll_input(cx));
@@ -88,9 +95,10 @@ impl<S: AsFd + AsRawFd> Polled<S> {
             }
         }))?;
         buffer.advance(len);
+        self.window = (4 * len).max(self.window / 4 * 3).max(WINDOW_MIN);
         // A shorter read has emptied the socket, unless a file that came with the first bytes has
         // ended it.
-        if self.last_read.replace(len).is_none() || len == room {
+        if !std::mem::replace(&mut self.has_read, true) || len == room {
             self.readiness.lock().may_have_input = true;
         }
         Poll::Ready(Ok(()))
@@ -169,7 +177,7 @@ impl<S: AsRawFd> Drop for Polled<S> {
     }
 }
 
-const READ_BYTES_MIN: usize = 32 << 10;
+const WINDOW_MIN: usize = 4 << 10;
 
 #[cfg(test)]
 mod tests {

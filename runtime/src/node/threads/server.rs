@@ -6,15 +6,24 @@
 //!    a task that is left behind a hung job waits at most for core's next tick.
 //! 3. Under load the server rests, and the other threads work in parallel.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use crate::net::poller::Poller;
 use crate::state::Shared;
 use crate::state::desk::Visited;
 use crate::state::inbox::Runner;
+use crate::sys::panics::panic_text;
 
-/// Runs until the node stops.
+/// Runs until the node stops. A panic halts it.
 pub(super) fn run(shared: &Shared, poller: &Poller) {
+    if let Err(panic) = catch_unwind(AssertUnwindSafe(|| serve_until_closed(shared, poller))) {
+        shared.shutdown.halt_on_defect(panic_text(&*panic).to_owned());
+    }
+    poller.set_serving(false);
+}
+
+fn serve_until_closed(shared: &Shared, poller: &Poller) {
     let inbox = &shared.inbox;
     inbox.wake_at_close(poller.interrupter());
     poller.set_serving(true);
@@ -28,14 +37,13 @@ pub(super) fn run(shared: &Shared, poller: &Poller) {
             poller.set_serving(true);
         }
     }
-    poller.set_serving(false);
 }
 
 /// Runs turns and their jobs until none is left. Returns false if the load is too heavy for that.
 fn serve(shared: &Shared, poller: &Poller) -> bool {
-    let (log, store) = (shared.desks.log.desk(), shared.desks.store.desk());
     for _ in 0..JOBS_MAX {
         shared.inbox.work_here(Runner::Server);
+        let (log, store) = (shared.desks.log.desk(), shared.desks.store.desk());
         let [log, store] = [&log, &store].map(|desk| {
             let desk = desk.as_deref()?;
             Some((desk, desk.backlog()?))
@@ -53,10 +61,12 @@ fn serve(shared: &Shared, poller: &Poller) -> bool {
             (Some((desk, _)), _) | (None, Some((desk, _))) => desk,
         };
         poller.set_serving(false);
-        next.visit();
+        let has_worked = next.visit();
         poller.set_serving(true);
+        if !has_worked {
+            break;
+        }
     }
-    // A job's own thread has its desk, and will find the rest.
     shared.inbox.work_here(Runner::Other);
     wake_desks(shared);
     true

@@ -235,7 +235,8 @@ class Core:
         """Makes the event loop read the replies to its calls, if the node permits that."""
         self._replies = lib.py_attach_loop(self.node)
         if self._replies >= 0:
-            self._loop.add_reader(self._replies, self._receive)
+            with suppress(OSError):  # the node's threads then read
+                self._loop.add_reader(self._replies, self._receive)
 
     def _receive(self) -> None:
         lib.py_receive(self.node)

@@ -51,8 +51,7 @@ impl Signals for System {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct World {
     duty: Duty<System>,
-    /// Each thread's loan, and whether it has read since the waiting message has arrived.
-    threads: [Option<(LoanId, bool)>; 2],
+    threads: [Option<Borrower>; 2],
     event_loop: Loop,
     /// Whether the alarm has rung, and the standby has yet to notice.
     has_alarm_rung: bool,
@@ -60,6 +59,13 @@ struct World {
     is_taking_over: bool,
     /// Whether a call waits for a turn.
     has_call: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Borrower {
+    loan: LoanId,
+    has_read: bool,
+    is_waiting: bool,
 }
 
 /// The event loop's next step.
@@ -135,22 +141,30 @@ impl World {
     }
 
     fn steps_of_thread(&self, thread: usize) -> Vec<Self> {
-        let Some((loan, has_read)) = self.threads[thread] else {
-            let borrow = |it: &mut Self| {
-                it.threads[thread] = it.duty.lend_to_thread().map(|loan| (loan, false));
-                it.system().is_thread_interrupted &= it.threads[thread].is_none();
+        let Some(own) = self.threads[thread] else {
+            let call = |will_wait: bool| {
+                self.after(|it| {
+                    let loan = it.duty.on_call(will_wait && it.duty.loans < LOANS_MAX);
+                    it.threads[thread] =
+                        loan.map(|loan| Borrower { loan, has_read: false, is_waiting: false });
+                    it.system().is_thread_interrupted &= loan.is_none();
+                })
             };
-            return (self.duty.loans < LOANS_MAX).then(|| self.after(borrow)).into_iter().collect();
+            return vec![call(false), call(true)];
         };
-        let read = self.after(|it| {
-            it.read();
-            it.threads[thread] = Some((loan, true));
+        let wait_or_read = self.after(|it| {
+            it.threads[thread] = Some(if own.is_waiting {
+                it.read();
+                Borrower { has_read: true, is_waiting: false, ..own }
+            } else {
+                Borrower { is_waiting: it.duty.begin_wait(own.loan), ..own }
+            });
         });
-        let give_back = self.after(|it| {
-            it.duty.give_back(loan, has_read);
+        let release = self.after(|it| {
+            it.duty.release(own.loan, own.has_read);
             it.threads[thread] = None;
         });
-        vec![read, give_back]
+        vec![wait_or_read, release]
     }
 
     fn steps(&self) -> Vec<Self> {
@@ -173,8 +187,10 @@ impl World {
         if reader == (Reader::Loop { holds_calls: true }) {
             assert!(system.is_loop_rung || self.event_loop == Loop::Report, "{self:?}");
         }
+        // Only the bell makes a loop that is no longer blocked read again.
+        assert!(!self.duty.is_loop_away || system.is_loop_rung || self.event_loop == Loop::Report);
         let newest = LoanId(self.duty.loans);
-        if self.threads.iter().flatten().any(|(loan, _)| *loan == newest) {
+        if self.threads.iter().flatten().any(|it| it.loan == newest && it.is_waiting) {
             assert!(self.duty.is_lent(newest) || system.is_thread_interrupted, "{self:?}");
         }
 
@@ -215,17 +231,33 @@ fn the_server_and_a_stop_exclude_loans() {
     let mut duty = Duty::new(System::default());
     duty.set_serving(true);
     duty.on_alarm();
-    assert!(duty.lend_to_thread().is_none() && !duty.hold_call());
+    assert!(duty.on_call(true).is_none() && !duty.hold_call());
     assert_eq!(duty.signals, System { is_standby_gate_closed: true, ..System::default() });
     duty.set_serving(false);
     assert_eq!(duty.signals, System::default());
 
-    let loan = duty.lend_to_thread().unwrap();
+    let loan = duty.on_call(true).unwrap();
+    assert!(duty.begin_wait(loan));
     duty.stop();
-    duty.give_back(loan, true);
+    duty.release(loan, true);
     duty.set_serving(false);
     assert!(duty.signals.is_thread_interrupted && !duty.signals.is_alarm_set);
-    assert!(duty.lend_to_thread().is_none() && !duty.hold_call());
+    assert!(duty.on_call(true).is_none() && !duty.hold_call());
+}
+
+#[test]
+fn a_program_that_does_not_read_delays_one_call_at_most() {
+    let mut duty = Duty::new(System::default());
+    let unused = duty.on_call(true).unwrap();
+    assert_eq!(duty.on_call(true), None);
+    assert!(!duty.signals.is_standby_gate_closed && !duty.begin_wait(unused));
+
+    assert!(duty.hold_call());
+    duty.on_alarm();
+    duty.lend_to_loop();
+    assert!(!duty.hold_call() && !duty.signals.is_standby_gate_closed);
+    duty.on_loop_read();
+    assert!(duty.hold_call());
 }
 
 /// Enough for a stale loan of each thread beside a current one.
