@@ -53,6 +53,7 @@ impl Node {
                 }
             };
             tokio::select! {
+                biased;
                 () = shared.events.is_over() => {}
                 () = receive => {}
             }

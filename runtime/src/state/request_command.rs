@@ -16,6 +16,7 @@ pub(crate) enum RequestCommand {
         handle: HandleId,
         result: Result<core::Response, Fault>,
         ends: Vec<Ends>,
+        receipt: Receipt,
     },
     Write {
         stream: StreamId,
@@ -30,6 +31,25 @@ pub(crate) enum RequestCommand {
         stream: StreamId,
         half: Half,
     },
+}
+
+/// A callback whose argument is true if a response has reached core.
+pub(crate) type OnAnswered = Box<dyn FnOnce(bool) + Send>;
+
+/// Calls its callback, if any, with false unless it is confirmed.
+#[derive(Default)]
+pub(crate) struct Receipt(pub(crate) Option<OnAnswered>);
+
+impl Receipt {
+    pub(crate) fn confirm(mut self) {
+        self.0.take().into_iter().for_each(|callback| callback(true));
+    }
+}
+
+impl Drop for Receipt {
+    fn drop(&mut self) {
+        self.0.take().into_iter().for_each(|callback| callback(false));
+    }
 }
 
 /// A new outgoing request. Its caller waits in the node's `PendingRequests`.
