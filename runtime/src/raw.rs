@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `submit`, `submit_transaction`, `submit_write`, `abandon` | calls with callbacks |
 //! | `listen`, `spawn` | callbacks and tasks on the node's threads |
-//! | `start_errand`, `handle_as_errands` | futures and handlers that need no executor |
+//! | `start_errand`, `wake_errand`, `handle_as_errands` | futures that need no executor |
 //! | `borrowing`, `attach_loop`, `receive` | reading replies on the caller's thread or event loop |
 //! | `new_holder`, `is_lease_held`, `lease_left`, `valid_lease` | leases |
 //! | `prepare_work`, `new_subscription`,  `time_until` | workers and claims |

@@ -203,6 +203,17 @@ impl Node {
         if self.inner.shared.lane.is_some() { self.spawn(errand) } else { errand::start(errand) }
     }
 
+    /// Runs `wake`, which gives a response to a handler's errand. While several requests are being
+    /// handled, the core thread runs it, so that the program's thread does not poll the errands.
+    #[doc(hidden)]
+    pub fn wake_errand(&self, wake: impl FnOnce() + Send + 'static) {
+        let shared = &self.inner.shared;
+        if shared.lane.is_some() || !shared.inbox.is_handling_several() {
+            return wake();
+        }
+        let _: Result<(), Closed> = shared.inbox.put(Item::Visit(Box::new(|_, _| wake())), 0);
+    }
+
     fn spawn_boxed(&self, task: Task) {
         match (self.inner.own_executor(), self.inner.shared.lane.as_ref()) {
             (Some(_), Some(lane)) => lane.spawn_boxed(task),

@@ -543,14 +543,14 @@ impl Requests {
             route.len() + body.len() + headers.iter().map(|h| h.0.len() + h.1.len()).sum::<usize>();
         let deadline =
             self.shared.clock.instant() + deadline.unwrap_or(self.shared.options.deadline);
-        let (receiver, is_alone) = self.pending.begin(number, deadline);
-        if is_alone {
+        let (receiver, others) = self.pending.begin(number, deadline);
+        if others == 0 {
             self.shared.calls.began.notify_one();
         }
         let what = core::Request { target, kind, route, headers, body, streams, deadline };
         let outgoing = OutgoingRequest { request: number, what, ends };
         let item = Item::RequestCommand(RequestCommand::Ask(Box::new(outgoing)));
-        let put = inbox.put_call_if_room(item, held + ITEM_BYTES, is_alone);
+        let put = inbox.put_call_if_room(item, held + ITEM_BYTES, others);
         if let Err(error) = put {
             drop(self.pending.end(number));
             let error = match error {

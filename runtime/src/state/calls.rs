@@ -126,12 +126,11 @@ pub(crate) enum Origin {
 
 /// Describes which other calls are in flight when a call starts.
 #[derive(Clone, Copy)]
-enum Concurrency {
-    None,
-    Some,
+struct Concurrency {
+    others: usize,
     /// A quick call is in flight. Its response will soon cause a turn, even if the new call's task
     /// is not polled again.
-    Quick,
+    has_quick: bool,
 }
 
 /// Counters of calls on partitions.
@@ -219,7 +218,7 @@ impl Calls {
         let deferred = match self.enter(Origin::Program, partition, action, deadline, done)? {
             // Callers whose calls completed in the same turn tend to call again together. Defer the
             // next turn, so that it processes their new calls as a batch.
-            (_, item, Concurrency::Quick) => self.inbox.put_deferred(item, 0).ok(),
+            (_, item, Concurrency { has_quick: true, .. }) => self.inbox.put_deferred(item, 0).ok(),
             (_, item, concurrency) => {
                 self.hand_over(item, concurrency);
                 None
@@ -309,8 +308,7 @@ impl Calls {
 
     fn hand_over(&self, item: Item, concurrency: Concurrency) {
         // If the node has just stopped, its shutdown fails all calls, including this call.
-        let _: Result<(), Closed> =
-            self.inbox.put_call(item, matches!(concurrency, Concurrency::None));
+        let _: Result<(), Closed> = self.inbox.put_call(item, concurrency.others);
     }
 
     /// Adds a call to the table.
@@ -353,11 +351,7 @@ impl Calls {
         let request = self.new_request();
         let written = self.cache.as_ref().map(|cache| cache.begin_write(partition, &action));
         let guard = deadline + GUARD;
-        let concurrency = match (table.waiting.len(), table.quick) {
-            (0, _) => Concurrency::None,
-            (_, 0) => Concurrency::Some,
-            _ => Concurrency::Quick,
-        };
+        let concurrency = Concurrency { others: table.waiting.len(), has_quick: table.quick > 0 };
         table.quick += usize::from(quick);
         let waiting = Waiting {
             answer,
@@ -377,7 +371,7 @@ impl Calls {
         table.waiting.insert(request, waiting);
         self.publish_open(&table);
         drop(table);
-        if matches!(concurrency, Concurrency::None) {
+        if concurrency.others == 0 {
             self.began.notify_one();
         }
         self.leases.on_call(request, partition, &action);

@@ -217,10 +217,10 @@ impl Inbox {
         };
     }
 
-    /// Queues a call or a request. A lone one runs on the caller's thread. Concurrent ones are
-    /// batched, by the caller's event loop or else by the core thread.
-    pub(crate) fn put_call(&self, item: Item, is_alone: bool) -> Result<(), Closed> {
-        self.items.push_quietly(item, 0).map(|()| self.start_call(is_alone))
+    /// Queues a call or a request, beside `others` in flight. A lone one runs on the caller's
+    /// thread. Concurrent ones are batched, by the caller's event loop or else by the core thread.
+    pub(crate) fn put_call(&self, item: Item, others: usize) -> Result<(), Closed> {
+        self.items.push_quietly(item, 0).map(|()| self.start_call(others))
     }
 
     /// Like `put`, but does not wake the core thread. The caller runs the turn through the returned
@@ -235,14 +235,14 @@ impl Inbox {
         &self,
         item: Item,
         bytes: usize,
-        is_alone: bool,
+        others: usize,
     ) -> Result<(), PushError> {
-        self.items.push_quietly_if_room(item, bytes, BYTES_MAX).map(|()| self.start_call(is_alone))
+        self.items.push_quietly_if_room(item, bytes, BYTES_MAX).map(|()| self.start_call(others))
     }
 
-    fn start_call(&self, is_alone: bool) {
-        let is_held = self.lender.on_call(is_alone);
-        if is_alone {
+    fn start_call(&self, others: usize) {
+        let is_held = self.lender.on_call(others);
+        if others == 0 {
             self.work_here(Runner::Other);
         } else if !is_held {
             self.items.wake();
@@ -297,9 +297,12 @@ impl Inbox {
     /// Queues a handler's response. If no other handler is running, there is nothing to batch, so
     /// this thread runs the turn.
     pub(crate) fn respond(&self, command: RequestCommand) -> Result<(), Closed> {
-        let is_alone = self.handling.load(Ordering::Relaxed) <= 1;
         let item = Item::RequestCommand(command);
-        if is_alone { self.put_here(item, 0) } else { self.put(item, 0) }
+        if self.is_handling_several() { self.put(item, 0) } else { self.put_here(item, 0) }
+    }
+
+    pub(crate) fn is_handling_several(&self) -> bool {
+        self.handling.load(Ordering::Relaxed) > 1
     }
 
     /// Runs the core thread's loop until the node stops.

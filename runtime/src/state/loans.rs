@@ -45,13 +45,17 @@ impl Lender {
         }
     }
 
-    /// Notes a call that was just queued. Returns true if the event loop will start it, together
-    /// with the other calls of its iteration.
-    pub(super) fn on_call(&self, is_alone: bool) -> bool {
+    /// Notes a call that was just queued, beside `others` in flight. Returns true if the event loop
+    /// will start it, together with the other calls of its iteration.
+    pub(super) fn on_call(&self, others: usize) -> bool {
         let Some(poller) = self.poller() else { return false };
+        let is_alone = others == 0;
         match INTENT.get() {
             Intent::None if poller.is_loop_here() && is_alone => poller.lend_to_loop(),
-            Intent::None if poller.is_loop_here() => return poller.hold_call(),
+            Intent::None if poller.is_loop_here() && others < LOAD_MAX => {
+                return poller.hold_call();
+            }
+            Intent::None if poller.is_loop_here() => poller.relieve_loop(),
             Intent::None => _ = poller.on_call(false),
             Intent::Waits(lender) => {
                 if let Some(loan) = poller.on_call(is_alone && std::ptr::eq(lender, self)) {
@@ -72,3 +76,6 @@ impl Drop for Restore {
         INTENT.set(self.0);
     }
 }
+
+/// With more calls in flight, an event loop is faster if the node's threads work beside it.
+const LOAD_MAX: usize = 16;

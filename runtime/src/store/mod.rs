@@ -163,7 +163,7 @@ impl<S: Upkept<Snapshot: Send> + Send + 'static> Job for StoreJob<S> {
                 table.count_changes(self.worker.changed_keys());
             }
             if let Some(upkeep) = &mut self.upkeep {
-                upkeep.after_run(&mut self.worker, &mut done, &self.shared);
+                upkeep.after_run(&self.worker, &mut done, &self.shared);
             }
             self.answer(done, runner)?;
             if rest.as_slice().is_empty() {

@@ -562,7 +562,7 @@ pub(crate) fn respond(
         // If the request has expired, or its task is gone, dropping the response ends the
         // operation.
         if let Some(sender) = session.and_then(|session| session.on_responded()) {
-            drop(sender.send(answer));
+            handle.node.wake_errand(move || drop(sender.send(answer)));
         }
         Ok(Arc::new(Responding))
     })

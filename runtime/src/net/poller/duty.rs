@@ -131,6 +131,14 @@ impl<S: Signals> Duty<S> {
         true
     }
 
+    /// Ends the loan of an event loop that is under load. The caller must start the held calls.
+    pub(super) fn relieve_loop(&mut self) {
+        if matches!(self.reader, Reader::Loop { .. }) {
+            self.pass(Reader::Standby);
+            self.signals.call_standby();
+        }
+    }
+
     /// The event loop has read, and starts the held calls next. It keeps the sockets only for the
     /// replies to those.
     pub(super) fn on_loop_read(&mut self) {

@@ -194,6 +194,11 @@ impl Poller {
         self.duty.lock().hold_call()
     }
 
+    /// See [`Duty::relieve_loop`].
+    pub(crate) fn relieve_loop(&self) {
+        self.duty.lock().relieve_loop();
+    }
+
     /// [`Poller::read_here`] for the event loop, which may have moved to this thread.
     pub(crate) fn read_in_loop(&self) {
         if let Some((gate, _)) = &mut self.duty.lock().signals.event_loop {

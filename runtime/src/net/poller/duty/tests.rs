@@ -128,6 +128,7 @@ impl World {
         match self.event_loop {
             Loop::Any => vec![
                 step(Loop::Any, |it| it.duty.lend_to_loop()),
+                step(Loop::StartCalls, |it| it.duty.relieve_loop()),
                 step(Loop::HoldCall, |it| it.has_call = true),
                 step(Loop::Report, |it| {
                     it.system().is_loop_rung = false;
